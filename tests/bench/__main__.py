@@ -1,18 +1,19 @@
 """`make bench`: the numbers that real processes can show, with their goals.
 
-python -m tests.bench [--quick] [--trials N] [--long N] [--only PART]... [--json FILE]
+python -m tests.bench [--quick] [--trials N] [--against COMMIT] [--only PART]... [--json FILE]
 """
 
 import argparse
+import math
 import os
-import subprocess
 import sys
 import time
-import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
+
+import pytest
 
 from tests.bench import (
     bench_busy,
@@ -29,11 +30,11 @@ from tests.bench import (
     system_keepalived,
 )
 from tests.bench.blows import Trial
-from tests.bench.contest import FLOOR, MODES, contest, play_floor
+from tests.bench.contest import FLOOR, MODES, Commit, contest, failure, play_floor
 from tests.bench.pace import Pace
 from tests.bench.results import Load, Results
 from tests.bench.table import HEAD, Row, aligned, cells, times, verdict
-from tests.e2e import lan
+from tests.e2e import lan, releases
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +43,12 @@ class Effort:
 
     trials: int = 30
     long: int = 30  # Trials that take a lease or more.
+    minutes: float = math.inf  # For the contest; then it ends with the trials that it has.
+    against: Commit | None = None
     idle: float = 45.0  # Seconds, in each mode.
     busy: float = 60.0  # Seconds.
-    growth: tuple[float, int] = (20.0, 30)  # Seconds of peace and trials at each size.
-    watchers: int = 30  # Rounds.
+    growth: float = 20.0  # Idle seconds at each size.
+    rounds: int = 30  # Failovers at each size, and under watchers.
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
     state: bench_replication.Amount = bench_replication.Amount()
 
@@ -55,8 +58,8 @@ QUICK = Effort(
     long=2,
     idle=10.0,
     busy=10.0,
-    growth=(5.0, 3),
-    watchers=2,
+    growth=5.0,
+    rounds=2,
     days=(2, 40),
     state=bench_replication.Amount(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
@@ -97,19 +100,19 @@ def floor(effort: Effort, found: Found) -> None:
 
 
 def failover(effort: Effort, found: Found) -> None:
-    scores = list(contest(effort.trials, effort.long))
+    scores = list(contest(effort.trials, effort.long, effort.against, effort.minutes))
     found.trials += [trial for score in scores for trial in score.trials]
     found.failed += [line for score in scores for line in score.failed]
     found.rows += bench_failover.rows(found.trials)
 
 
 def growth(effort: Effort, found: Found) -> None:
-    found.sizes += bench_growth.measure(*effort.growth)
+    found.sizes += bench_growth.measure(effort.growth, effort.rounds)
     found.rows += bench_growth.rows(found.sizes)
 
 
 def watchers(effort: Effort, found: Found) -> None:
-    found.rows += bench_watchers.measure(effort.watchers)
+    found.rows += bench_watchers.measure(effort.rounds)
 
 
 def replication(effort: Effort, found: Found) -> None:
@@ -150,10 +153,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 77
     if missing := system_keepalived.missing():
         print(f"without a comparison: {missing}", file=sys.stderr)
+    with TemporaryDirectory(prefix="hadelect-commit-") as home:
+        try:
+            effort = _effort(asked, Path(home))
+        except pytest.skip.Exception as no_commit:
+            print(f"cannot measure here: {no_commit}", file=sys.stderr)
+            return 77
+        return _measure(given, asked, effort)
+
+
+def _measure(given: Sequence[str], asked: argparse.Namespace, effort: Effort) -> int:
     start_line, found = (os.getloadavg(), time.monotonic()), Found()
     for part in PARTS:
         if part.__name__ in asked.only if asked.only else part is not floor:
-            timed(part, _effort(asked), found)
+            timed(part, effort, found)
             if asked.json is not None:  # After every part: a run is long.
                 results.write(_results(given, start_line, found), asked.json)
     print(told(_results(given, start_line, found)))
@@ -180,7 +193,10 @@ def _parsed(given: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="few trials: five minutes in all")
     parser.add_argument("--trials", type=int, help="of what is short")
     parser.add_argument("--long", type=int, help="trials of what takes a lease or more")
-    parser.add_argument("--idle", type=float, metavar="SECONDS", help="of peace")
+    parser.add_argument("--rounds", type=int, help="trials of the parts growth and watchers")
+    parser.add_argument("--minutes", type=float, help="end the part failover after this time")
+    parser.add_argument("--against", metavar="COMMIT", help="compare failovers with that commit")
+    parser.add_argument("--idle", type=float, metavar="SECONDS", help="of the part idle")
     parser.add_argument("--only", action="append", choices=[part.__name__ for part in PARTS])
     parser.add_argument("--json", type=Path, metavar="FILE", help="write everything there, too")
     return parser.parse_args(given)
@@ -193,9 +209,12 @@ def told_apart(given: Sequence[str]) -> tuple[str, ...]:
     return (*asked[:where], *asked[where + 2 :])
 
 
-def _effort(asked: argparse.Namespace) -> Effort:
-    named = {name: getattr(asked, name) for name in ("trials", "long", "idle")}
+def _effort(asked: argparse.Namespace, home: Path) -> Effort:
+    named = {name: getattr(asked, name) for name in ("trials", "long", "rounds", "minutes", "idle")}
     chosen = {name: value for name, value in named.items() if value is not None}
+    if asked.against:
+        name = asked.against.replace("/", "-")  # It becomes part of a file name.
+        chosen["against"] = Commit(name, releases.unpacked(asked.against, home / "code"))
     return replace(QUICK if asked.quick else Effort(), **chosen)
 
 
@@ -204,10 +223,8 @@ def timed(part: Part, effort: Effort, found: Found) -> None:
     print(f"{part.__name__} …", file=sys.stderr, flush=True)
     try:
         part(effort, found)
-    except (AssertionError, OSError, subprocess.SubprocessError) as reason:
-        traceback.print_exc()
-        first = str(reason).partition("\n")[0]
-        found.failed.append(f"{part.__name__}: {type(reason).__name__}: {first}")
+    except Exception as error:  # noqa: BLE001 - It is reported, and the other parts still run.
+        found.failed.append(failure(part.__name__, error))
     print(f"{part.__name__}: {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
 
 

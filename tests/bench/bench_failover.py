@@ -1,17 +1,17 @@
 """The contest as rows: what was promised of hadelect, and what its peers did under the same blows.
 
-Law: "tens of milliseconds" is read as a median of at most 100; "within one lease" as section 8 puts
-it for a cut link. A planned move is judged by the time without a scheduler.
+A planned move is judged by the time without a scheduler, every other blow by the time until the
+next one starts.
 """
 
 import statistics
 from collections.abc import Iterator, Mapping, Sequence
 
 from tests.bench.blows import PLANNED, REVERSIBLE, Blow, Trial
-from tests.bench.contest import FLOOR
+from tests.bench.contest import COMMIT, FLOOR, counterpart
 from tests.bench.table import NOTHING, ZERO, Goal, Row, ratio, row
 
-DEFAULT_LEASE, FAST_LEASE = 3.0, 1.0
+LEASE_MS = 3000
 
 
 def goal(system: str, blow: Blow) -> Goal:
@@ -19,13 +19,12 @@ def goal(system: str, blow: Blow) -> Goal:
     if not system.startswith("hadelect"):
         return NOTHING
     if blow is Blow.DAEMON:
-        return Goal(median=15, p99=100)
+        return Goal(median=12, p99=40)
     if blow in PLANNED:
-        return Goal(median=15)
+        return Goal(median=10)
     if blow in {Blow.SUPERVISOR, Blow.INIT}:
         return Goal(median=100)
-    lease = FAST_LEASE if system.endswith("fast") else DEFAULT_LEASE
-    return Goal(median=lease * 1010 + 500)
+    return Goal(median=1200 if system.endswith("fast") else LEASE_MS * 1.01 + 500)
 
 
 def overlap_goal(system: str, blow: Blow) -> Goal:
@@ -79,7 +78,7 @@ def bases(trials: Sequence[Trial], blow: str) -> Mapping[str, float]:
 
 
 def ratios(r: Row, trials: Sequence[Trial]) -> Mapping[str, float | None]:
-    """How many times the floor and each peer a row's median is."""
+    """How many times the floor, each peer and another commit in its mode a row's median is."""
     if not r.values or not (r.blow or r.floored):
         return {}
     middle = statistics.median(r.values)
@@ -87,4 +86,5 @@ def ratios(r: Row, trials: Sequence[Trial]) -> Mapping[str, float | None]:
         system: ratio(middle, base)
         for system, base in bases(trials, r.blow).items()
         if r.floored or system != FLOOR
+        if not system.startswith(COMMIT) or r.what.startswith(f"{counterpart(system)}:")
     }

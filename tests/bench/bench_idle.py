@@ -101,13 +101,13 @@ def idle(mode: str, seconds: float) -> list[Row]:
     for role, hosts in ((f"leader, {mode}", [leader]), (f"standby, {mode}", lab.peers(leader))):
         costs = [found[host] for host in hosts]
         rows += [
-            row(f"idle {role}: CPU of one core", "%", [c.cpu for c in costs], Goal(median=0.8)),
-            row(f"idle {role}: PSS", "MB", [c.after.pss_mb for c in costs], Goal(median=50)),
+            row(f"idle {role}: CPU of one core", "%", [c.cpu for c in costs], Goal(median=0.5)),
+            row(f"idle {role}: PSS", "MB", [c.after.pss_mb for c in costs], Goal(median=45)),
             row(
                 "  if no page were shared",
                 "MB",
                 [c.after.alone_mb for c in costs],
-                Goal(median=50),
+                Goal(median=45),
             ),
             row("  RSS of its processes, added up", "MB", [c.after.rss_mb for c in costs]),
             row(f"idle {role}: packets in and out", "1/s", [c.packets for c in costs]),

@@ -7,7 +7,6 @@ Law 2: a trial that fails is said and counted, and costs this trial only.
 import contextlib
 import math
 import multiprocessing
-import subprocess
 import sys
 import time
 import traceback
@@ -31,6 +30,7 @@ from tests.bench.system_keepalived import Keepalived
 from tests.bench.system_lock_file import LockFile
 
 FLOOR = "floor"
+COMMIT = "commit "  # The systems of another commit are called "commit 438c4c2 majority".
 MODES = ("none", "majority")
 HOLD = 1.0  # For so long what went wrong may go on before we end it, in s.
 SAY_EVERY = 60.0
@@ -49,13 +49,25 @@ class Score:
     failed: tuple[str, ...] = ()  # One line each.
 
 
-def systems() -> dict[str, Build]:
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """Another commit of hadelect, to compare with."""
+
+    name: str
+    code: Path  # Where it is unpacked.
+
+
+def systems(against: Commit | None = None) -> dict[str, Build]:
     """Every system by name; hadelect first."""
     found: dict[str, Build] = {}
     for mode in MODES:
-        found[f"hadelect {mode}"] = partial(_hadelect, mode, "")
+        found[f"hadelect {mode}"] = partial(Hadelect, pool=shipped(mode))
     for mode in MODES:
-        found[f"hadelect {mode}, fast"] = partial(_hadelect, mode, "fast")
+        found[f"hadelect {mode}, fast"] = partial(Hadelect, pool=shipped(mode, "fast"))
+    if against is not None:
+        for mode in MODES:
+            build = partial(Hadelect, pool=shipped(mode), code=against.code)
+            found[f"{COMMIT}{against.name} {mode}"] = build
     if not system_keepalived.missing():
         found["keepalived 0.1 s"] = partial(Keepalived, period=0.1)
         found["keepalived 1 s"] = partial(Keepalived, period=1.0)
@@ -64,12 +76,15 @@ def systems() -> dict[str, Build]:
     return found
 
 
-def _hadelect(mode: str, preset: str, name: str, home: Path) -> System:
-    return Hadelect(name, home, shipped(mode, preset))
+def counterpart(system: str) -> str:
+    """The system of this checkout that runs in the same mode as one of another commit."""
+    return f"hadelect {system.rsplit(maxsplit=1)[-1]}"
 
 
 def plan(system: str, trials: int, long: int) -> Plan:
     """How often which blow: `long` times where a trial takes a lease or more."""
+    if system.startswith(COMMIT):
+        return {Blow.DAEMON: trials, Blow.TERM: trials, Blow.HANDOVER: trials, Blow.CUT: long}
     if system.startswith("hadelect"):
         if system.endswith("fast"):
             return {Blow.CUT: trials}
@@ -79,9 +94,10 @@ def plan(system: str, trials: int, long: int) -> Plan:
     return {blow: trials if system.endswith("0.1 s") else long for blow in Blow if blow in blows}
 
 
-def contest(trials: int, long: int, only: str = "") -> Iterator[Score]:
-    """Play all systems whose name has `only` in it, beside each other, and the floor."""
-    chosen = [name for name in systems() if only in name]
+def contest(trials: int, long: int, against: Commit | None, minutes: float) -> Iterator[Score]:
+    """Play all systems side by side, and the floor. No trial begins after `minutes`."""
+    chosen = systems(against)
+    deadline = time.monotonic() + minutes * 60
     context = multiprocessing.get_context("spawn")
     with (
         TemporaryDirectory(prefix="hadelect-quiet-") as quiet,
@@ -90,19 +106,28 @@ def contest(trials: int, long: int, only: str = "") -> Iterator[Score]:
         pace = Pace(Path(quiet))
         pace.line_up([*chosen, FLOOR])
         games: list[Future[Score]] = [
-            room.submit(play, name, plan(name, trials, long), Path(quiet)) for name in chosen
+            room.submit(play, name, build, plan(name, trials, long), Path(quiet), deadline)
+            for name, build in chosen.items()
         ]
         games.append(room.submit(play_floor, trials, Path(quiet)))
         while wait(games, SAY_EVERY).not_done:
             print(f"  {pace.slowest():.0%} of all trials", file=sys.stderr, flush=True)
-        for game in games:
-            yield game.result()
+        for name, game in zip([*chosen, FLOOR], games, strict=True):
+            error = game.exception()
+            yield Score(name, (), (failure(name, error),)) if error else game.result()
+
+
+def failure(what: str, error: BaseException) -> str:
+    """Print the traceback, and return one line for the results."""
+    traceback.print_exception(error)
+    first = str(error).partition("\n")[0]
+    return f"{what}: {type(error).__name__}: {first}"
 
 
 def play_floor(trials: int, room: Path) -> Score:
     """The floor under every failover."""
     pace, found = Pace(room), []
-    with ProcEvents() as events, floor.running() as peers:
+    with pace.taking_part(FLOOR), ProcEvents() as events, floor.running() as peers:
         for done in range(trials):
             pace.wait(FLOOR)
             with Quiet(room).alone():
@@ -111,35 +136,30 @@ def play_floor(trials: int, room: Path) -> Score:
     return Score(FLOOR, tuple(Trial(FLOOR, Blow.DAEMON, ms, 0.0, 0.0, False) for ms in found))
 
 
-def play(name: str, asked: Plan, room: Path) -> Score:
+def play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> Score:
     """All trials of one system, its blows in a random order."""
-    pace = Pace(room)
-    try:
-        return _play(name, asked, room)
-    finally:
-        pace.reached(name, 1.0)  # Whatever happened: nobody waits for it.
+    with Pace(room).taking_part(name):
+        return _play(name, build, asked, room, deadline)
 
 
-def _play(name: str, asked: Plan, room: Path) -> Score:
+def _play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> Score:
     pace, quiet = Pace(room), Quiet(room)
     order = [blow for blow, times in asked.items() for _ in range(times)]
     DICE.shuffle(order)
     found: list[Trial] = []
     failed: list[str] = []
-    while order:
+    while order and time.monotonic() < deadline:
         with contextlib.ExitStack() as stack:
             home = Path(stack.enter_context(TemporaryDirectory(prefix="hadelect-bench-")))
-            system = systems()[name](name, home / "lab")
+            system = build(name, home / "lab")
             stack.callback(system.close)
-            while order:
+            while order and time.monotonic() < deadline:
                 pace.wait(name)
                 blow = order.pop()
                 try:
                     found.append(trial(system, blow, quiet))
-                except (AssertionError, OSError, subprocess.SubprocessError) as reason:
-                    first = str(reason).partition("\n")[0]
-                    failed.append(f"{name}, {blow.value}: {type(reason).__name__}: {first}")
-                    traceback.print_exc()
+                except Exception as error:  # noqa: BLE001 - Law 2.
+                    failed.append(failure(f"{name}, {blow.value}", error))
                     break  # Whatever state it is in: begin anew.
                 finally:
                     pace.reached(name, 1 - len(order) / sum(asked.values()))

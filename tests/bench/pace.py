@@ -4,7 +4,8 @@ Law: a share of what is planned is written down after every trial; nobody runs a
 """
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 AHEAD = 0.04
@@ -20,6 +21,14 @@ class Pace:
     def line_up(self, names: Iterable[str]) -> None:
         for name in names:
             self.reached(name, 0.0)
+
+    @contextmanager
+    def taking_part(self, name: str) -> Iterator[None]:
+        """Afterwards nobody waits for this system, even if it has failed."""
+        try:
+            yield
+        finally:
+            self.reached(name, 1.0)
 
     def reached(self, name: str, share: float) -> None:
         fresh = self._directory / f"{name}.new"

@@ -1,6 +1,6 @@
 """Writes docs/developer/performance.md: python -m tests.bench.report FILE [DIRECTORY]
 
-Law: the page is written from the results alone; a number that misses its goal is said to, twice.
+Law: the page is written from the results alone; a missed goal is shown first, and in its table.
 """
 
 import math
@@ -8,78 +8,93 @@ import statistics
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 
 from tests.bench import bench_failover, results
 from tests.bench.blows import Blow, Trial
-from tests.bench.contest import FLOOR
+from tests.bench.contest import COMMIT, FLOOR, counterpart
 from tests.bench.results import Results
-from tests.bench.table import HEAD, Row, cells, number, percentile, times, verdict
+from tests.bench.table import HEAD, Row, cells, number, percentile, ratio, times, verdict
 
 ROOT = Path(__file__).parents[2]
 FAILOVERS, GROWTH = "performance-failover.svg", "performance-growth.svg"
 
 OPENING = """# Performance
 
-Generated from one run of the benches (`make performance`): every table and picture is of that
-run. What hadelect is measured against: the goals of its design; the floor (what one killed
-process, the end of its TCP connection and one `posix_spawn` take on the same machine in the same
-minutes); and two things that an administrator could use instead: keepalived (VRRP) and a lock
-file.
+This page is generated from one run of the benches (`make performance`). It compares hadelect with
+its goals, with the floor, and with two peers that an administrator could use instead: keepalived
+(VRRP) and a lock file. The *floor* is the simplest possible failover on the same machine: one
+process is killed, another sees its TCP connection end and calls `posix_spawn`. A *blow* is the
+fault or the command that makes the scheduler move.
 """
 
 METHOD = """## How it is measured
 
-    make bench                       # the table, on a terminal
-    make bench BENCH=--quick         # the same with few trials, in a few minutes
-    make performance                 # a full run, and this page from it
+Commands and options: [testing.md](testing.md#benches).
 
-- The goals are the design's. A killed daemon: 15 ms. A killed supervisor or init: "tens of
-  milliseconds", read as at most 100. What is known by silence alone: lease + 1 % + 500 ms. A
-  planned move: 15 ms besides the scheduler's own stop, which is none here. Two at once: never, but
-  for a split network in mode `none`.
-- Every host is a network namespace of its own on one bridge. hadelect's members, keepalived's
-  nodes and the loops on the lock file run in labs of the same build, side by side in one run,
-  blows by turns in a random order, at one pace, so that a busy minute of the machine hits all of
-  them. A blow whose answer is a matter of milliseconds is struck while no lab restarts anything.
-- The scheduler is the same stand-in everywhere. Its exec and exit are the kernel's own instants
-  (netlink process events, CLOCK_MONOTONIC): neither the start-up of Python nor a poll of ours is
-  in a time.
-- *Two at once*: by these instants, and by what the schedulers wrote to one journal every 5 ms;
-  whichever saw more.
-- *whole node killed*: SIGKILL of every process of the host, the scheduler among them, in one
-  instant. *link cut*: the host's cable is taken off the bridge; carrier stays up, nobody is
-  told. *frozen*: SIGSTOP, until 1.3 s after the take-over at the latest. *daemon killed* is of
-  keepalived both its processes, of a lock file the loop that holds the lock.
-- hadelect runs as shipped: default timing (heartbeat 0.5 s, lease 3 s) unless *fast* is said
-  (0.2 s, 1 s). Only HAD_RESTART_LIMIT and HAD_RESTART_WINDOW differ: the init is killed more
-  often here than in a life.
-- keepalived: VRRPv3, unicast, no preemption, an advertisement every 0.1 s or 1 s (its default);
-  notify scripts start and stop the scheduler. Lock file: fcntl, tried every 0.1 s or 1 s, the
-  scheduler a child of the holder; on a local disk, so that a cut link does not apply.
-- One kernel: a real network adds its latency to each message of an exchange.
+- Where only silence shows the fault, the goal is the lease + 1 % + 500 ms (*fast*: 1.2 s). A real
+  scheduler adds the time that it needs to stop and to start.
+- Every host is a network namespace, and every system has a bridge of its own. All systems run side
+  by side and take their blows in a random order, so a busy minute of the machine hits all of them.
+  No system restarts a node while a failover of a few milliseconds is measured.
+- All systems run the same stand-in for a scheduler. The kernel gives the times of its exec and exit
+  (netlink process events, CLOCK_MONOTONIC). So a failover includes neither the scheduler's own
+  start-up nor a poll of the bench.
+- *Two at once* is measured twice: by these times, and by the lines that the schedulers write to one
+  journal every 5 ms. The larger value counts. The goal is 0, except for a cut link in mode `none`.
+- *whole node killed*: SIGKILL for every process of the host, including the scheduler. *link cut*:
+  the host's cable is taken off the bridge; carrier stays up, and no process is told. *frozen*:
+  SIGSTOP, until 1.3 s after the take-over at the latest. *daemon killed*: for keepalived both its
+  processes, for the lock file the loop that holds the lock.
+- hadelect runs with its default timing (heartbeat 0.5 s, lease 3 s), or with the preset *fast*
+  (0.2 s, 1 s), and without TLS. HAD_RESTART_LIMIT and HAD_RESTART_WINDOW are changed, because the
+  bench kills the init again and again.
+- keepalived uses VRRPv3, unicast, no preemption, and an advertisement every 0.1 s or 1 s (its
+  default). Its notify scripts start and stop the scheduler.
+- The lock file is tried with fcntl every 0.1 s or 1 s, and the holder runs the scheduler as its
+  child. The file is on a local disk, so a cut link does not apply.
+- All hosts share one kernel. A real network adds its latency to each message.
 - The p99 of fewer than 100 trials is the worst of them.
 """
 
+COLUMNS = """Milliseconds from the blow to the exec of the next scheduler. For planned moves
+(SIGTERM, handover) it is the time without a scheduler. The columns with an x divide hadelect's
+median by that of the floor, or of a peer under the same blow: 0.1 means ten times as fast."""
 
-COLUMNS = """From the blow to the exec of the next scheduler, ms; of planned moves (SIGTERM,
-handover) the time without a scheduler. The last columns say how many times the median of the
-floor and of each peer under the same blow it is: 0.1 is ten times as fast."""
+AGAINST = """Both commits took these blows side by side in this run. Times are in ms, measured as
+above. The ratio divides this commit's median by the other's: below 1, this commit is faster."""
 
 REPLICATION = "replication: "  # How the names of its rows begin.
-COPIES = """From the leader's write to the live file of a standby, verified and on the disk; of an
-append from the end of REPLICATION_SETTLE (50 ms) on. Between two hosts of a lab, `hadelect had`
-beside each daemon; rsync from a daemon of its own, cp on the one disk, each followed by a sync."""
+COPIES = """The time from the leader's write until a standby has the file live, verified and on its
+disk. For an append it counts from the end of REPLICATION_SETTLE (50 ms). There are two hosts, each
+with `hadelect had` and the replication daemon. rsync copies from an rsync daemon, cp within one
+disk; both times include a sync."""
 
-WORDS = """*goes on*: it had not ended when we thawed, mended or cleared away. *never*: nobody
-took over while we watched (three seconds or more, hadelect 20 s). Of a cut link in mode `none`
-two are what is promised: one on each side, for as long as the network is split."""
+WORDS = """*goes on*: both schedulers still ran when the bench repaired the fault. *never*: no node
+took over while the bench waited (20 s for hadelect, at least 3 s for the peers). In mode `none` a
+cut link gives two schedulers by design: one on each side, as long as the network is split."""
 
 
 def page(found: Results) -> str:
-    parts = (_machine, _missed, _failovers, _peers, _costs, _replication, _growth)
-    body = "\n".join(line for part in parts for line in (*part(found), ""))
+    ours = _without_other_commit(found)
+    parts = (
+        _machine(ours),
+        _missed(ours),
+        _failovers(ours),
+        _against(found.trials),
+        _peers(ours),
+        _costs(ours),
+        _replication(ours),
+        _growth(ours),
+    )
+    sections = ("\n".join(part) for part in parts)
+    body = "\n".join(f"{section}\n" for section in sections if section)
     return f"{OPENING}\n{body}\n{METHOD}"
+
+
+def _without_other_commit(found: Results) -> Results:
+    return replace(found, trials=tuple(t for t in found.trials if not t.system.startswith(COMMIT)))
 
 
 def _machine(found: Results) -> Iterator[str]:
@@ -92,8 +107,8 @@ def _machine(found: Results) -> Iterator[str]:
     yield f"Measured on {here.cores} cores, {here.memory_gb:.0f} GB, Linux {here.kernel},"
     yield f"Python {here.python}, keepalived {here.keepalived or '(none)'}, in"
     yield f"{found.seconds / 60:.0f} minutes, by `{command}`."
-    yield f"Load average (1, 5, 15 min) before the run: {before}; after it: {after};"
-    yield "the run's own load included, and whatever else the machine did."
+    yield f"Load average (1, 5, 15 min) before the run: {before}; after it: {after}."
+    yield "This includes the load of the run itself."
 
 
 def _missed(found: Results) -> Iterator[str]:
@@ -135,7 +150,7 @@ def _failovers(found: Results) -> Iterator[str]:
         yield ""
         yield f"### {system}"
         yield ""
-        head = ("goal", "median", "p99", "", "nobody: median", "two at once: worst", "n")
+        head = ("goal", "median", "p99", "", "no scheduler: median", "two at once: worst", "n")
         yield _line("blow", *head, *(f"x {peer}" for peer in peers))
         yield _line("---", "---", "--:", "--:", "---", *["--:"] * (3 + len(peers)))
         for blow in Blow:
@@ -155,11 +170,36 @@ def _failover(ours: Sequence[Trial], everybody: Sequence[Trial], peers: Sequence
     return _line(ours[0].blow.value, goal, middle, tail, _loud(moved), gone, two, n, *said)
 
 
+def _against(trials: Sequence[Trial]) -> Iterator[str]:
+    """This checkout beside another commit, by mode and blow."""
+    systems = list(dict.fromkeys(t.system for t in trials if t.system.startswith(COMMIT)))
+    if not systems:
+        return
+    commit = systems[0].rpartition(" ")[0]
+    yield f"## Beside {commit}"
+    yield ""
+    yield AGAINST
+    yield ""
+    yield _line("", "blow", "this commit: median / worst (n)", commit, "ratio")
+    yield _line("---", "---", *["--:"] * 3)
+    for system, blow in product(systems, Blow):
+        both = [
+            [bench_failover.judged(t) for t in trials if t.system == name and t.blow is blow]
+            for name in (counterpart(system), system)
+        ]
+        if all(both):
+            said = (f"{number(statistics.median(v))} / {number(max(v))} ({len(v)})" for v in both)
+            factor = ratio(*map(statistics.median, both))
+            yield _line(
+                counterpart(system), blow.value, *said, "" if factor is None else number(factor)
+            )
+
+
 def _costs(found: Results) -> Iterator[str]:
     """What is not a failover: idle cost, start, watchers, the simulator."""
     yield "## Cost, start, watchers, simulator"
     yield ""
-    contest = ("hadelect", "keepalived", "lock file", REPLICATION)
+    contest = ("hadelect", "keepalived", "lock file", COMMIT, REPLICATION)
     yield from _table(
         r
         for head, r in _headed(found.rows)
@@ -270,7 +310,7 @@ def _growth(found: Results) -> Iterator[str]:
     yield ""
     yield f"![CPU, packets and failover over the number of members]({GROWTH})"
     yield ""
-    yield "Default timing, mode `majority`; CPU and packets of one member at peace."
+    yield "Default timing, mode `majority`; CPU and packets of one idle member."
     yield ""
     yield _line(
         "members",
@@ -301,7 +341,7 @@ def write(found: Results, directory: Path) -> None:
 
     (directory / "performance.md").write_text(page(found))
     if any(trial.system != FLOOR for trial in found.trials):
-        picture.failovers(found.trials, directory / FAILOVERS)
+        picture.failovers(_without_other_commit(found).trials, directory / FAILOVERS)
     if found.sizes:
         picture.growth(found.sizes, directory / GROWTH)
 

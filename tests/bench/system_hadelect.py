@@ -14,6 +14,7 @@ from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab, Pool
+from tests.processes import ROOT
 
 AS_SHIPPED = (
     ("HAD_RESTART_LIMIT", 1000),  # We kill the scheduler's tree more often than the world does:
@@ -53,7 +54,8 @@ class Hadelect:
 
     patience = 20.0
 
-    def __init__(self, name: str, home: Path, pool: Pool) -> None:
+    def __init__(self, name: str, home: Path, pool: Pool, code: Path = ROOT) -> None:
+        """`code` is the directory with the package `hadelect` that the members run."""
         self.name = name
         self.lab = Lab(home, pool)
         self.journal = self.lab.journal
@@ -63,6 +65,8 @@ class Hadelect:
         self._cut: Host | None = None
         self._frozen = Frozen()
         self._terminated = False
+        for host in self.lab.hosts:
+            host.environment["PYTHONPATH"] = str(code)
         self.lab.start()
 
     def settle(self) -> None:

@@ -95,13 +95,13 @@ def section(page: str, title: str) -> list[str]:
 
 
 def test_a_miss_is_said_first_and_in_the_table(found: Results) -> None:
-    """Median 20 where 15 was promised: under "Not met", and loud among the goals."""
+    """Median 20 where 10 was promised: under "Not met", and loud among the goals."""
     page = report.page(found)
     what = f"{OURS}: SIGTERM, time without a scheduler"
-    said = f"- MISSED: {what}: median 20.0, p99 20.0 ms; goal: median ≤ 15"
+    said = f"- MISSED: {what}: median 20.0, p99 20.0 ms; goal: median ≤ 10"
     assert section(page, "Not met") == [said]
     lines = section(page, "Failover and handover")
-    (line,) = [line for line in lines if line.startswith("| SIGTERM | median ≤ 15 | 20.0 |")]
+    (line,) = [line for line in lines if line.startswith("| SIGTERM | median ≤ 10 | 20.0 |")]
     assert "| **MISSED** | 20.0 | 0 | 1 | 5.0 | 0.033 |" in line
     assert sum("**MISSED**" in line for line in page.splitlines()) == 1
 
@@ -142,6 +142,18 @@ def test_peers_are_shown_with_their_overlaps(found: Results) -> None:
         "| floor: SIGKILL -> TCP EOF -> posix_spawn",
         "| idle leader: CPU of one core",
     ]
+
+
+def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
+    """It has no goals and a table of its own; the rest of the page does not name it."""
+    same, other = "commit abc majority", "commit abc none"
+    trials = (*TRIALS, trial(same, Blow.DAEMON, 16.0), trial(other, Blow.DAEMON, 99.0))
+    crash = named(f"{OURS}: daemon killed -> new exec")
+    assert ratios(crash, trials) == {PEER: 12 / 3000, FLOOR: 3.0, same: 0.75}
+    page = report.page(replace(found, rows=tuple(rows(trials)), trials=trials))
+    line = f"| {OURS} | daemon killed | 12.0 / 14.0 (3) | 16.0 / 16.0 (1) | 0.75 |"
+    assert section(page, "Beside commit abc")[-1] == line
+    assert same not in page
 
 
 def test_copies_are_a_table_of_their_own(found: Results) -> None:
