@@ -29,9 +29,9 @@ from hadelect.cli.options import (
 from hadelect.cli.output import Exit, print_line
 from hadelect.cli.pool_status import RUNNING, leaders, merge_answers
 from hadelect.cli.targets import loaded, pool_of
+from hadelect.config.errors import from_to
 from hadelect.config.load import load_control_socket
 from hadelect.config.model import PoolView
-from hadelect.config.reload import from_to
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,

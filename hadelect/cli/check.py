@@ -16,16 +16,16 @@ from hadelect.cli.lazy_group import LazyGroup
 from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.config import checks, commands
+from hadelect.config.checks import place_warnings
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load, load_pool
-from hadelect.config.lock import place_warnings
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_member
-from hadelect.config.rules import rules_of
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
 from hadelect.runtime import tls
+from hadelect.runtime.membership import rules_of
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
 

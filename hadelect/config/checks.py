@@ -7,16 +7,16 @@ import os
 import pwd
 import re
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
-from hadelect.config import commands, lock, replication, values
-from hadelect.config.commands import errands
+from hadelect.config import commands, replication, values
 from hadelect.config.errors import Finding, Refused
 from hadelect.config.model import Address, Config, survives
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import Kind
-from hadelect.config.settings import MOST_VOTERS, Settings, timing_written
+from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 
 LONGEST_POOL = 255  # Characters.
 LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
@@ -36,14 +36,14 @@ def check_all(settings: Settings, config: Config) -> None:
     timing(settings, config)
     security(settings, config)
     controllee(settings, config)
-    errands(settings, config)
+    commands.check_commands(settings, config)
     places(settings, config)
     not_yet(settings)
     master(settings)
     encoding(settings)
     comments(settings)
     replication.check(settings, config)
-    lock.check(settings, config)
+    lock(settings, config)
     settings.warn_unknown()
 
 
@@ -207,8 +207,8 @@ def controllee(settings: Settings, config: Config) -> None:
         return
     if "HAD_CONTROLLEE" in settings.refused:
         return  # The intended value is unknown.
-    if commands.is_meant(settings):
-        commands.check(settings, config)
+    if commands.is_external(settings):
+        commands.check_external(settings, config)
         return
     program = settings.text(name)
     if not program:
@@ -347,7 +347,7 @@ def master(settings: Settings) -> None:
 
 def _started_by_master(settings: Settings, variable: str, found: Definition) -> None:
     ours = {"HAD", "REPLICATION"}
-    if not commands.is_meant(settings):
+    if not commands.is_external(settings):
         ours.add(settings.controllee.upper())
     try:
         listed = values.entries(settings.macros.expand(found.text).upper())
@@ -373,3 +373,80 @@ def encoding(settings: Settings) -> None:
         elif row.private and re.search(r"[^\S \t\n]", found.text):
             said = "has a blank that separates no words, such as a web page's"
             settings.warn(name, said, "type the blanks again")
+
+
+# --- Mode lock: where the lock is, and whether the other machines can see it there ---
+
+MOUNTS = Path("/proc/self/mountinfo")
+FSTAB = Path("/etc/fstab")
+# File systems that no other machine sees.
+LOCAL_FILE_SYSTEMS = frozenset(
+    ("bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs")
+)
+
+
+def lock(settings: Settings, config: Config) -> None:
+    named = settings.is_set("HAD_LOCK_FILE")
+    if config.arbitration != "lock":
+        if named:
+            said = f"has no effect in mode {config.arbitration}"
+            settings.warn("HAD_LOCK_FILE", said, "set HAD_ARBITRATION = lock, or remove it")
+        return
+    if config.lock_file is None:
+        remedy = "name a file on the file system that all members share"
+        settings.error("HAD_LOCK_FILE", "required in mode lock", remedy)
+    if config.witnesses:
+        said = "in mode lock a witness decides nothing"
+        settings.warn("HAD_WITNESS_LIST", said, "remove it")
+
+
+def place_warnings(config: Config) -> Iterator[str]:
+    """What `check config` finds where the lock should be. A member does not look there when it
+    starts: the file server may hang.
+    """
+    path = config.lock_file
+    if config.arbitration != "lock" or path is None:
+        return
+    alone = all(is_loopback(entry.host) for entry in config.members)
+    if mount := unmounted(path):
+        yield f"HAD_LOCK_FILE = {path}: {mount} is not mounted; mount it"
+    elif not path.parent.is_dir():
+        yield f"HAD_LOCK_FILE = {path}: there is no directory {path.parent}; make it"
+    elif not alone and (kind := file_system_of(path.parent)) in LOCAL_FILE_SYSTEMS:
+        yield (
+            f"HAD_LOCK_FILE = {path}: this is a file system of this machine ({kind}), which the"
+            " others do not see; name a file that all members share"
+        )
+
+
+def unmounted(path: Path) -> str:
+    """The place in /etc/fstab where `path` belongs, if nothing is mounted there; "" = all is well.
+
+    Without this check a member would make a lock of its own, and lead beside the others.
+    """
+    path = path.resolve()
+    places = [
+        Path(words[1].replace("\\040", " "))
+        for words in map(str.split, _lines(FSTAB))
+        if len(words) > 2 and words[1].startswith("/")
+    ]
+    above = [place for place in places if place in path.parents]
+    nearest = max(above, key=lambda place: len(place.parts), default=None)
+    return str(nearest) if nearest is not None and not nearest.is_mount() else ""
+
+
+def file_system_of(path: Path) -> str:
+    """The type of the file system that holds `path`; "" = unknown."""
+    found, length, path = "", 0, path.resolve()
+    for words in map(str.split, _lines(MOUNTS)):
+        place = Path(words[4].replace("\\040", " "))
+        if (place == path or place in path.parents) and len(place.parts) >= length:
+            found, length = words[words.index("-") + 1], len(place.parts)
+    return found
+
+
+def _lines(file: Path) -> list[str]:
+    try:
+        return file.read_text(errors="replace").splitlines()
+    except OSError:
+        return []

@@ -9,11 +9,11 @@ import subprocess
 from pathlib import Path
 
 from hadelect.config.model import CheckSpec, Config, ErrandSpec, ExternalSpec
-from hadelect.config.settings import LONGEST_LEASE, Settings, timing_in_force
+from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 
-OF_A_LEADER = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
+LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
-OF_ALL = "HAD_ON_LEADER_CHANGE"
+ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 
@@ -21,9 +21,9 @@ def errands_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ErrandSpe
     """The commands that this member may run, by the values of core.vocabulary.CommandKind."""
     probe = f"{settings.controllee}_CHECK"
     hooks = settings.seconds("HAD_HOOK_TIMEOUT")
-    names = [(OF_ALL, OF_ALL, hooks)]
+    names = [(ON_LEADER_CHANGE, ON_LEADER_CHANGE, hooks)]
     if leads:
-        names = [(name, name, hooks) for name in (*OF_A_LEADER, OF_ALL)]
+        names = [(name, name, hooks) for name in (*LEADER_HOOKS, ON_LEADER_CHANGE)]
         names.append(("CHECK", probe, settings.seconds(f"{probe}_TIMEOUT")))
         if settings.word("HAD_ARBITRATION") == "none":
             names.append((FENCE, FENCE, hooks))
@@ -42,7 +42,7 @@ def ready_of(settings: Settings) -> ErrandSpec | None:
     return ErrandSpec(name, argv, READY_SECONDS) if argv else None
 
 
-def errands(settings: Settings, config: Config) -> None:
+def check_commands(settings: Settings, config: Config) -> None:
     for spec in (*dict(config.errands).values(), *([config.ready] if config.ready else ())):
         runnable(settings, spec)
     _probe(settings, config)
@@ -98,7 +98,7 @@ def _probe(settings: Settings, config: Config) -> None:
 #      counts.
 
 # The required commands, and their defaults for a systemd unit.
-NEEDED = {
+EXTERNAL_COMMANDS = {
     "_START": ("systemctl", "start"),
     "_STOP": ("systemctl", "stop"),
     "_STATUS": ("systemctl", "is-active", "--quiet"),
@@ -107,9 +107,9 @@ SYSTEMD_RUNS = Path("/run/systemd/system")  # This directory exists only where s
 ANSWER_SECONDS = 2.0  # For systemctl to answer.
 
 
-def is_meant(settings: Settings) -> bool:
+def is_external(settings: Settings) -> bool:
     """Whether any of its variables is set."""
-    names = (*NEEDED, "_KILL", "_UNIT")
+    names = (*EXTERNAL_COMMANDS, "_KILL", "_UNIT")
     return any(settings.text(settings.controllee + suffix) for suffix in names)
 
 
@@ -119,13 +119,13 @@ def command(settings: Settings, suffix: str) -> tuple[str, ...]:
     given, unit = settings.arguments(name + suffix), settings.text(f"{name}_UNIT")
     if given or not unit or unit.startswith("/"):
         return given
-    return (*NEEDED[suffix], unit)
+    return (*EXTERNAL_COMMANDS[suffix], unit)
 
 
-def spec(settings: Settings) -> ExternalSpec | None:
+def external_of(settings: Settings) -> ExternalSpec | None:
     """None = hadelect itself runs the controllee."""
     name = settings.controllee
-    if not is_meant(settings):
+    if not is_external(settings):
         return None
     unit = settings.text(f"{name}_UNIT")
     return ExternalSpec(
@@ -141,7 +141,7 @@ def spec(settings: Settings) -> ExternalSpec | None:
     )
 
 
-def check(settings: Settings, config: Config) -> None:
+def check_external(settings: Settings, config: Config) -> None:
     name = settings.controllee
     if settings.is_set(name) and settings.text(name):
         settings.error(
@@ -149,14 +149,14 @@ def check(settings: Settings, config: Config) -> None:
             f"a path and {name}_START cannot both be given",
             f"remove {name}, or the commands of the other manager",
         )
-    missing = [name + suffix for suffix in NEEDED if not command(settings, suffix)]
+    missing = [name + suffix for suffix in EXTERNAL_COMMANDS if not command(settings, suffix)]
     if missing:
         settings.error(
             missing[0],
             "required for a controllee that another manager runs",
             f"set {', '.join(missing)}; or {name}_UNIT alone, if it is a systemd unit",
         )
-    for suffix in NEEDED:
+    for suffix in EXTERNAL_COMMANDS:
         _program(settings, name + suffix, command(settings, suffix))
     _program(settings, f"{name}_KILL", settings.arguments(f"{name}_KILL"))
     if config.controllee.user:
@@ -165,7 +165,7 @@ def check(settings: Settings, config: Config) -> None:
             "the other manager decides who it runs as",
             "remove the line; hadelect's commands run as hadelect's user",
         )
-    _sure(settings, config)
+    _can_be_killed(settings, config)
     _unit(settings, config)
 
 
@@ -181,7 +181,7 @@ def _program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
         )
 
 
-def _sure(settings: Settings, config: Config) -> None:
+def _can_be_killed(settings: Settings, config: Config) -> None:
     """Check that something can surely kill the controllee in time."""
     name, external = settings.controllee, config.controllee.external
     assert external is not None
@@ -215,7 +215,7 @@ def _unit(settings: Settings, config: Config) -> None:
         )
     elif unit.startswith("/") and not unit.startswith(f"{_mount()}/"):
         settings.error(name, f"must be a unit, or a directory below {_mount()}", "correct the path")
-    restart = _asked_of_systemd(unit).get("Restart", "no")
+    restart = _unit_properties(unit).get("Restart", "no")
     if restart not in {"no", ""}:
         say = settings.warn if config.arbitration == "none" else settings.error
         say(
@@ -247,7 +247,7 @@ def cgroup_of(unit: str) -> str:
     """The directory of a unit's cgroup, even if it does not exist now."""
     if unit.startswith("/"):
         return unit.rstrip("/")
-    return f"{_mount() or '/sys/fs/cgroup'}{path_below(unit, _asked_of_systemd(unit))}"
+    return f"{_mount() or '/sys/fs/cgroup'}{path_below(unit, _unit_properties(unit))}"
 
 
 def path_below(unit: str, told: dict[str, str]) -> str:
@@ -273,7 +273,7 @@ def _mount() -> str | None:
     return next((line.split()[4] for line in lines if " - cgroup2 " in line), None)
 
 
-def _asked_of_systemd(unit: str) -> dict[str, str]:
+def _unit_properties(unit: str) -> dict[str, str]:
     """Systemd's properties of a unit. Empty if systemd does not run or does not answer."""
     if unit.startswith("/") or not SYSTEMD_RUNS.is_dir():
         return {}

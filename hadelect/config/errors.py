@@ -120,3 +120,11 @@ def _shown(char: str) -> str:
     if char.isprintable() or char in _KEPT:
         return char
     return " " if char == "\t" else repr(char)[1:-1]
+
+
+CHANGED = "(changed)"  # Shown instead of a private value, old or new.
+
+
+def from_to(old: str, new: str) -> str:
+    """The change as text for people."""
+    return CHANGED if new == CHANGED else f"{old or 'unset'} -> {new or 'unset'}"

@@ -9,8 +9,8 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from hadelect.config import checks, commands, lock, own_entry, parser, replication, values
-from hadelect.config.errors import ConfigError, Refused, Unresolved
+from hadelect.config import checks, commands, own_entry, parser, replication, values
+from hadelect.config.errors import ConfigError, Place, Refused, Unresolved
 from hadelect.config.model import (
     Address,
     Config,
@@ -21,8 +21,9 @@ from hadelect.config.model import (
     TlsSpec,
     bound_of_lease,
 )
+from hadelect.config.parser import Macros
 from hadelect.config.schema import builtins
-from hadelect.config.settings import Settings, timing_in_force
+from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
 
 # A placeholder while errors are collected; it never leaves this module.
@@ -165,7 +166,7 @@ def _view(settings: Settings) -> PoolView:
         tls=_tls(settings),
         replication=replication.daemons_of(settings),
         runs_negotiator=(
-            settings.controllee.upper() == "NEGOTIATOR" and not commands.is_meant(settings)
+            settings.controllee.upper() == "NEGOTIATOR" and not commands.is_external(settings)
         ),
         http_address=settings.http("HAD_HTTP_ADDRESS"),
     )
@@ -197,7 +198,7 @@ def _start_takes(settings: Settings) -> float:
     """Seconds that the administrator's own commands may add to a start of the controllee."""
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
-    return hook + (grace if commands.is_meant(settings) else 0.0)
+    return hook + (grace if commands.is_external(settings) else 0.0)
 
 
 TIMING = ("HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_DURATION", "HAD_LEASE_MARGIN")
@@ -227,7 +228,7 @@ def _settings(
     language = parser.read(path, sets, environ, builtins(host.name, host.addresses))
     settings = Settings(language)
     if settings.word("HAD_ARBITRATION") == "lock":
-        settings.prefer(lock.from_htcondor(settings.macros, settings.controllee))
+        settings.prefer(_lock_variables(settings.macros, settings.controllee))
     return settings
 
 
@@ -324,7 +325,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
 
 def _controllee(settings: Settings, *, leads: bool) -> ControlleeSpec:
     name = settings.controllee
-    outside = commands.spec(settings)
+    outside = commands.external_of(settings)
     program = "" if outside else settings.text(name)
     return ControlleeSpec(
         name=name,
@@ -367,3 +368,28 @@ def _digest(settings: Settings) -> str:
 def _max_flight(settings: Settings) -> int:
     size = settings.size("MAX_HAD_FLIGHT_RECORDER")
     return size if settings.boolean("HAD_FLIGHT_RECORDER") else 0
+
+
+def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Place]]:
+    """What HA_LOCK_URL, HA_LOCK_HOLD_TIME and HA_POLL_PERIOD mean for hadelect. As in HTCondor,
+    HA_<X>_… comes first. They count only where nobody has set hadelect's own.
+    """
+    found = {}
+    for ours, end in (
+        ("HAD_LOCK_FILE", "LOCK_URL"),
+        ("HAD_LEASE_DURATION", "LOCK_HOLD_TIME"),
+        ("HAD_HEARTBEAT_INTERVAL", "POLL_PERIOD"),
+    ):
+        theirs = macros.find(f"HA_{controllee}_{end}") or macros.find(f"HA_{end}")
+        if theirs is None:
+            continue
+        try:
+            text = macros.expand(theirs.text).strip()
+        except Refused:
+            continue  # HTCondor's own tools report it.
+        if end == "LOCK_URL":
+            text = f"{text.removeprefix('file:').rstrip('/')}/{controllee}.lock"
+        elif not text.isdigit():  # HTCondor takes its default then.
+            continue
+        found[ours] = (text, theirs.place)
+    return found

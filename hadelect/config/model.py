@@ -1,7 +1,7 @@
 """The configuration as one object. No other module sees its text, the environment or a default.
 
-All times are float seconds, as in the files. `rules_of` (config/rules.py) converts them for the
-core.
+All times are float seconds, as in the files. `rules_of` (runtime/membership.py) converts them
+for the core.
 """
 
 from pathlib import Path

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 
-from hadelect.config import htcondor
+from hadelect.config import schema
 from hadelect.config.errors import ConfigError, Finding, Place, Refused, printable
 from hadelect.core.frozen import dataclass
 
@@ -62,8 +62,8 @@ class Macros:
             text = self._as_it_was(key, text)
         if len(text) > LONGEST_VALUE:
             raise Refused(f"longer than {LONGEST_VALUE} characters", "shorten it")
-        if key in htcondor.MOVED_BY:
-            self.builtin |= htcondor.MOVED_BY[key]
+        if key in schema.MOVED_BY:
+            self.builtin |= schema.MOVED_BY[key]
         self._own[key] = Definition(name, text, place)
 
     def append(self, name: str, separator: str, text: str, place: Place) -> None:
@@ -91,7 +91,7 @@ class Macros:
         """The value of a name that nobody has defined; "" = none."""
         key = name.lower()
         if key == "tilde" and key not in self.builtin:
-            self.builtin[key] = htcondor.home_of_condor()
+            self.builtin[key] = schema.home_of_condor()
         return self.builtin.get(key, "")
 
     def find(self, name: str) -> Definition | None:
@@ -404,7 +404,7 @@ class Language:
 
     def _use(self, category: str, templates: str, place: Place) -> None:
         """Take from HTCondor's templates what HAD reads."""
-        if category.lower() not in htcondor.CATEGORIES:
+        if category.lower() not in schema.CATEGORIES:
             wanted = f"{category}:{templates}"
             raise Refused(
                 "these templates are not understood",
@@ -412,7 +412,7 @@ class Language:
             )
         known: dict[str, str] = {}
         for template in _TEMPLATE.findall(templates):
-            known = htcondor.TEMPLATES.get((category.lower(), template.lower()), {})
+            known = schema.TEMPLATES.get((category.lower(), template.lower()), {})
             for name, text in known.items():
                 self.macros.define(name, text, place)
         is_trust = any(name.startswith("ALLOW_") for name in known)
@@ -498,11 +498,11 @@ class Language:
         return [item for item in re.split(r"[\s,]+", text) if item]
 
     def _read_directories(self, main: Path, directories: Iterable[str]) -> None:
-        written = self._value("LOCAL_CONFIG_DIR_EXCLUDE_REGEXP") or htcondor.EXCLUDED
+        written = self._value("LOCAL_CONFIG_DIR_EXCLUDE_REGEXP") or schema.EXCLUDED
         try:
             excluded = re.compile(written)
         except re.error:
-            excluded = re.compile(htcondor.EXCLUDED)
+            excluded = re.compile(schema.EXCLUDED)
         for directory in directories:
             try:
                 files = _files_in(main.parent / directory)
@@ -583,7 +583,7 @@ class Language:
         if word.lower() == "defined":
             names = self.macros.expand(" ".join(rest)).split()
             if len(names) > 1 and names[0].lower() == "use":
-                return names[1].lower().partition(":")[0] in htcondor.CATEGORIES
+                return names[1].lower().partition(":")[0] in schema.CATEGORIES
             if not rest or len(names) > 1:
                 raise Refused("defined takes one name", "write if defined NAME")
             return bool(names) and (
@@ -620,7 +620,7 @@ def _is_version(condition: str) -> bool:
     if match is None:
         raise Refused("the version is not understood", "write if version >= 23.10.0")
     asked = [int(part) for part in match.groups()[3:] if part]
-    ours = list(htcondor.VERSION[: len(asked)])
+    ours = list(schema.HTCONDOR_VERSION[: len(asked)])
     sign = (ours > asked) - (ours < asked)
     found = sign == {"<": -1, "=": 0, ">": 1}[match[2]] or (bool(match[3]) and sign == 0)
     return found != bool(match[1])
@@ -738,7 +738,7 @@ def read(
 
 def _seems_ours(file: Path) -> bool:
     """Whether a file that HTCondor would read sets anything of HAD."""
-    if re.search(htcondor.EXCLUDED, file.name) or not file.is_file():
+    if re.search(schema.EXCLUDED, file.name) or not file.is_file():
         return False
     try:
         return re.search(r"^\s*(HAD|REPLICATION)_\w+\s*[=+@:]", read_file(file), _LINES) is not None

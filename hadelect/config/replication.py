@@ -14,7 +14,7 @@ from hadelect.config.commands import runnable
 from hadelect.config.errors import Refused, Unresolved
 from hadelect.config.model import Address, Config, ErrandSpec, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
-from hadelect.config.settings import Settings
+from hadelect.config.values import Settings
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
 SHORTEST_KEY = 16  # Bytes.

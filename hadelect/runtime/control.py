@@ -11,7 +11,6 @@ import grpc
 import grpc.aio
 
 from hadelect.config.errors import Refused, printable
-from hadelect.config.reload import outcome, remedy
 from hadelect.config.values import address
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
 from hadelect.core.frozen import dataclass
@@ -46,7 +45,7 @@ from hadelect.runtime import transport
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.handshake import admits
 from hadelect.runtime.history import Busy, HistoryReader
-from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome
+from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
 from hadelect.runtime.resolver import AddressBook, Unresolvable
 from hadelect.runtime.session import reason
 from hadelect.runtime.status import explain_reply, held_in_words, leads_or_follows

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, assert_never
 from urllib.parse import quote, unquote
 
-from hadelect.config.lock import unmounted
+from hadelect.config.checks import unmounted
 from hadelect.config.model import Config
 from hadelect.core.effects import Record
 from hadelect.core.events import Event, PeerRefused, Received

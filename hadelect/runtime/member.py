@@ -11,7 +11,6 @@ from typing import Any, Protocol
 
 from hadelect import __version__
 from hadelect.config.model import Config
-from hadelect.config.reload import differences, with_agreed_lists
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.events import ForeignControllee, ReadinessChanged, Reloaded
@@ -37,7 +36,7 @@ from hadelect.runtime.peers import LocalMember, Peers
 from hadelect.runtime.ports import DatagramDeps, Datagrams, PortError
 from hadelect.runtime.readiness import keep_asking
 from hadelect.runtime.recorder import recorder_of
-from hadelect.runtime.reload import Found, Outcome, Reloader
+from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.resolver import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.server import Server, Services

@@ -12,13 +12,12 @@ from typing import TypeVar
 
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
-from hadelect.config.rules import rules_of
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime import history, ports
 from hadelect.runtime.history import History
 from hadelect.runtime.log import Log
-from hadelect.runtime.membership import Membership, in_force, proposed, whose
+from hadelect.runtime.membership import Membership, in_force, proposed, rules_of, whose
 from hadelect.runtime.ports import Place, PortError
 from hadelect.runtime.store import Store, StoreError
 from hadelect.runtime.tls import Credentials, TlsError, credentials

@@ -9,7 +9,7 @@ import pytest
 from hadelect.config import parser
 from hadelect.config.load import load
 from hadelect.config.schema import builtins
-from hadelect.config.settings import Settings
+from hadelect.config.values import Settings
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"

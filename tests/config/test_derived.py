@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.config.manual import table
 from hadelect.config.model import failover_bound, survives
-from hadelect.config.reload import differences, reloaded
-from hadelect.config.rules import millis, rules_of
 from hadelect.config.schema import Change
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Arbitration, Name
+from hadelect.runtime.membership import millis, rules_of
+from hadelect.runtime.reload import differences, reloaded
 from tests.config.conftest import Load
+from tests.config.variables_page import table
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import htcondor, parser
+from hadelect.config import parser, schema
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_monitor, load_pool
 from hadelect.config.model import Address, TlsSpec
@@ -76,7 +76,7 @@ def test_an_existing_pool(tmp_path: Path) -> None:
 def test_spool_of_the_installed_package(good: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Debian's and the RPM package have other directories: a wrong one replicates nothing."""
     spool = good.parent / "spool"
-    monkeypatch.setattr(htcondor, "SPOOLS", (str(spool), "/rpm"))
+    monkeypatch.setattr(schema, "SPOOLS", (str(spool), "/rpm"))
     assert dict(load(good, [], {}).values)["STATE_FILE"] == "/rpm/Accountantnew.log"
     spool.mkdir()
     assert dict(load(good, [], {}).values)["STATE_FILE"] == f"{spool}/Accountantnew.log"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import lock
+from hadelect.config import checks
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
 from hadelect.config.model import Config, failover_bound, survives
@@ -60,16 +60,16 @@ def test_the_place_of_the_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     start.
     """
     config = read(tmp_path, "HAD_LOCK_FILE=/no/such/place/x")
-    assert (config.warnings, list(lock.place_warnings(config))) == (
+    assert (config.warnings, list(checks.place_warnings(config))) == (
         (),
         ["HAD_LOCK_FILE = /no/such/place/x: there is no directory /no/such/place; make it"],
     )
     (tmp_path / "link").symlink_to(tmp_path)
     (tmp_path / "fstab").write_text(f"head:/x {tmp_path} nfs defaults 0 0\n")
-    monkeypatch.setattr(lock, "TABLE", tmp_path / "fstab")
+    monkeypatch.setattr(checks, "FSTAB", tmp_path / "fstab")
     linked = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/link/x")
-    assert "is not mounted" in next(lock.place_warnings(linked))
-    assert not list(lock.place_warnings(read(tmp_path, mode="none")))
+    assert "is not mounted" in next(checks.place_warnings(linked))
+    assert not list(checks.place_warnings(read(tmp_path, mode="none")))
 
 
 def test_another_mode_needs_no_lock(tmp_path: Path) -> None:
@@ -84,10 +84,10 @@ def test_a_file_system_of_this_machine_alone(
     mounts.write_text(
         f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 8:1 / {tmp_path} rw shared:1 - xfs /dev/b rw\n"
     )
-    monkeypatch.setattr(lock, "MOUNTS", mounts)
-    assert lock.kind_of(tmp_path / "x") == "xfs"
+    monkeypatch.setattr(checks, "MOUNTS", mounts)
+    assert checks.file_system_of(tmp_path / "x") == "xfs"
     others = ("HAD_LIST=127.0.0.1:1001 10.0.0.9:1002", "HAD_ALLOW_INSECURE=true")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", *others)
-    assert "a file system of this machine (xfs)" in "\n".join(lock.place_warnings(config))
-    monkeypatch.setattr(lock, "MOUNTS", tmp_path / "none")
-    assert lock.kind_of(tmp_path) == ""
+    assert "a file system of this machine (xfs)" in "\n".join(checks.place_warnings(config))
+    monkeypatch.setattr(checks, "MOUNTS", tmp_path / "none")
+    assert checks.file_system_of(tmp_path) == ""

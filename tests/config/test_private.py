@@ -7,9 +7,9 @@ import pytest
 
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load
-from hadelect.config.reload import differences
-from hadelect.config.rules import rules_of
 from hadelect.config.schema import VARIABLES, Kind
+from hadelect.runtime.membership import rules_of
+from hadelect.runtime.reload import differences
 from tests.config.conftest import Load
 
 SECRET = "hunter2"

@@ -9,8 +9,8 @@ from hadelect.config import own_entry
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_replication
 from hadelect.config.model import Config
-from hadelect.config.reload import differences, reloaded
 from hadelect.config.schema import Change
+from hadelect.runtime.reload import differences, reloaded
 
 USE = (
     "HAD_USE_REPLICATION = true",

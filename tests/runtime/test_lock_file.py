@@ -87,7 +87,7 @@ def test_a_mount_point_of_fstab_with_nothing_mounted(
 ) -> None:
     table = tmp_path / "fstab"
     table.write_text(f"# servers\nhead:/x {tmp_path} nfs defaults 0 0\n")
-    monkeypatch.setattr("hadelect.config.lock.TABLE", table)
+    monkeypatch.setattr("hadelect.config.checks.FSTAB", table)
     with pytest.raises(LockError, match="is not mounted"):
         member("one").carry_out(Look())
 

@@ -1,7 +1,6 @@
 """Writes the manual's table of configuration variables from the schema.
 
-Usage: `python -m hadelect.config.manual FILE`. A test in tests/config checks that the file in docs/
-is current.
+Usage: `python -m tests.config.variables_page FILE`. A test checks that the page is current.
 """
 
 import sys
