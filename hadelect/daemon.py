@@ -30,14 +30,13 @@ from hadelect.config.errors import ConfigError, printable
 from hadelect.config.load import load, load_again
 from hadelect.config.model import Address, Config
 from hadelect.core.text import promise_in_words
-from hadelect.runtime.arguments import Arguments, UsageError, parse
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.ports import PortError
-from hadelect.runtime.startup_checks import Prepared, prepare
+from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
 from hadelect.runtime.supervisor_client import SupervisorClient
 from hadelect.supervisor import child_process
 from hadelect.supervisor.death_watch import LifeMutex
-from hadelect.supervisor.systemd import Notifier
+from hadelect.supervisor.linux import Notifier
 
 CONFIGURATION = 78  # EX_CONFIG
 BUG = 70  # EX_SOFTWARE
@@ -52,7 +51,9 @@ ONE_SIGNAL_SECONDS = 1.0  # The process group and the supervisor may both send u
 def main(argv: list[str]) -> NoReturn:
     try:
         arguments = parse(argv)
-        config = read(arguments)
+        config = load(
+            arguments.config, arguments.sets, port=arguments.port, member=arguments.member
+        )
         fd = supervisor_fd()
         prepared = prepare(config)
     except UsageError as error:
@@ -64,11 +65,6 @@ def main(argv: list[str]) -> NoReturn:
     asyncio.set_event_loop(loop)
     loop.run_until_complete(Process(prepared, fd, lambda: read_again(arguments, config.me)).live())
     os._exit(BUG)  # Not reached: live() ends the process.
-
-
-def read(arguments: Arguments) -> Config:
-    """Read the configuration. Raises ConfigError."""
-    return load(arguments.config, arguments.sets, port=arguments.port, member=arguments.member)
 
 
 def read_again(arguments: Arguments, running: Address) -> Config:
@@ -108,8 +104,8 @@ class Process:
 
     async def live(self) -> NoReturn:
         self._loop.set_exception_handler(self._unexpected)
-        around = MemberDeps(self._crashed, self._systemd, read=self._read)
-        member = self._member = Member(self._prepared, around)
+        deps = MemberDeps(self._crashed, self._systemd, read=self._read)
+        member = self._member = Member(self._prepared, deps)
         try:
             await member.start()
             supervisor = SupervisorClient(

@@ -113,13 +113,11 @@ def certificate_warnings(config: Config) -> tuple[str, ...]:
     """For example, that it expires soon. Raises ConfigError if members would refuse it."""
     if config.tls is None:
         return ()
-    from hadelect.runtime import tls_check  # noqa: PLC0415 - with TLS only
-
     daemons = (config.replication.me,) if config.replication else ()
     hosts = dict.fromkeys(entry.host for entry in (config.me, *daemons))
     alone = len(config.voters) == 1
     try:
-        pairs = [tls_check.tried(config.tls, host, alone=alone) for host in hosts]
+        pairs = [tls.read_and_try(config.tls, host, alone=alone) for host in hosts]
     except tls.TlsError as error:
         raise ConfigError([str(error)], config.warnings) from None
     ends = tls.expiry_warning(pairs[0].expires_at, time.time())

@@ -25,9 +25,18 @@ from hadelect.cli.table import Text, console, pool_table
 from hadelect.cli.targets import loaded, pool_of
 from hadelect.config.load import load_timing
 from hadelect.config.model import PoolView
-from hadelect.demo.journal import Gap, Run, judge, recent
+from hadelect.demo.journal import (
+    Blow,
+    Failover,
+    Gap,
+    Run,
+    Summary,
+    judge,
+    recent,
+    released_by,
+    take_over,
+)
 from hadelect.demo.pool import DemoPool
-from hadelect.demo.report import Blow, Failover, Summary, released_by, take_over
 
 START_SECONDS = 20.0  # Until a member leads, on the slowest machine.
 TAKE_OVER_SECONDS = 10.0  # Ten leases: no member will take over later.

@@ -24,7 +24,7 @@ from typing import Self
 
 from hadelect.cli.output import Exit, Failure
 from hadelect.demo import toy_scheduler
-from hadelect.demo.report import Blow
+from hadelect.demo.journal import Blow
 from hadelect.runtime.history import FILE, excerpt
 
 EXIT_SECONDS = 10.0  # Within which a member that was hit has ended.

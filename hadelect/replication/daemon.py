@@ -40,12 +40,11 @@ from hadelect.runtime.log import Log
 from hadelect.runtime.ports import Place, PortError
 from hadelect.runtime.reload import Found as FoundFiles
 from hadelect.runtime.reload import Outcome, Reloader
-from hadelect.runtime.resolver import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
 from hadelect.runtime.threads import in_a_thread
 from hadelect.runtime.tls import Credentials, TlsError, credentials
-from hadelect.runtime.transport import strict_server
-from hadelect.supervisor.systemd import Notifier
+from hadelect.runtime.transport import AddressBook, Lookup, Resolver, lookup, strict_server
+from hadelect.supervisor.linux import Notifier
 
 # --- The gRPC server ---
 #

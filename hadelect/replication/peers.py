@@ -24,12 +24,10 @@ from hadelect.replication import wire
 from hadelect.replication.wire import NONCE, PROTOCOL, Greeting, Opened
 from hadelect.runtime import transport
 from hadelect.runtime.fields import ProtocolError
-from hadelect.runtime.handshake import HandshakeLimit, admits
 from hadelect.runtime.log import RateLimited, and_more
-from hadelect.runtime.resolver import AddressBook, Unresolvable
-from hadelect.runtime.session import STREAM_ERRORS, StreamEnded, reason
-from hadelect.runtime.tls import Credentials
-from hadelect.runtime.transport import Options
+from hadelect.runtime.session import STREAM_ERRORS, HandshakeLimit, StreamEnded, reason
+from hadelect.runtime.tls import Credentials, admits
+from hadelect.runtime.transport import AddressBook, Options, Unresolvable
 
 # --- Seals: proof that a message or a question comes from a member of this pool (keyed BLAKE3) ---
 #

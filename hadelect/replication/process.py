@@ -24,10 +24,9 @@ from hadelect.core.frozen import replace
 from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
 from hadelect.replication.driver import Core
 from hadelect.replication.errors import EmptyStateError, LockedError, StoreError
-from hadelect.runtime.arguments import Arguments, UsageError, parse
 from hadelect.runtime.ports import PortError
-from hadelect.runtime.startup_checks import is_passing
-from hadelect.supervisor.systemd import Notifier
+from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
+from hadelect.supervisor.linux import Notifier
 
 CONFIGURATION = 78  # EX_CONFIG
 PASSING = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a controllee runs.

@@ -28,8 +28,8 @@ from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.read_only_store import ReadOnlyStore
 from hadelect.replication.store import Store
 from hadelect.runtime.fields import ProtocolError, put_version, take_version
-from hadelect.runtime.resolver import Unresolvable
 from hadelect.runtime.session import STREAM_ERRORS, reason
+from hadelect.runtime.transport import Unresolvable
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #

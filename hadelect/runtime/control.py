@@ -43,13 +43,12 @@ from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import transport
 from hadelect.runtime.driver import Driver, Observer
-from hadelect.runtime.handshake import admits
 from hadelect.runtime.history import Busy, HistoryReader
 from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
-from hadelect.runtime.resolver import AddressBook, Unresolvable
 from hadelect.runtime.session import reason
 from hadelect.runtime.status import explain_reply, held_in_words, leads_or_follows
-from hadelect.runtime.tls import Credentials
+from hadelect.runtime.tls import Credentials, admits
+from hadelect.runtime.transport import AddressBook, Unresolvable
 from hadelect.runtime.wire import PROTOCOL, Wire
 
 # --- Watchers get the status at once and after every change, and must never delay an Alive ---

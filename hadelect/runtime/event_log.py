@@ -17,7 +17,7 @@ from hadelect.runtime.driver import Observer
 from hadelect.runtime.history import History
 from hadelect.runtime.log import Log
 from hadelect.runtime.metrics import Metrics
-from hadelect.supervisor.systemd import Notifier
+from hadelect.supervisor.linux import Notifier
 
 
 @dataclass(frozen=True, slots=True)

@@ -98,7 +98,7 @@ class LockFiles:
             case Rename(old, new):
                 return self._rename(old, new)
             case Read(named):
-                return self._read(self._place(named))
+                return self._read(self._list_path(named))
             case Write(config):
                 return self._write(config)
         assert_never(request)
@@ -115,9 +115,9 @@ class LockFiles:
                 return max(claims, key=lambda claim: claim.number)
             if not names:
                 self._make()
-        raise LockError(f"{self.directory} has no lock in it. {self._anew()}")
+        raise LockError(f"{self.directory} has no lock in it. {self._reset_remedy()}")
 
-    def _anew(self) -> str:
+    def _reset_remedy(self) -> str:
         return (
             f"If it is gone for good: stop all members, remove {self.directory} and, on each,"
             f" {self._known}, and start them"
@@ -130,7 +130,7 @@ class LockFiles:
         elif [self._id] != found:
             raise LockError(
                 f"{self.directory} is not the lock that this member knows: is the right file system"
-                f" mounted? {self._anew()}"
+                f" mounted? {self._reset_remedy()}"
             )
 
     def _make(self) -> None:
@@ -139,7 +139,7 @@ class LockFiles:
             raise LockError(f"{mount} is not mounted, so {self.directory} cannot be seen")
         if self._id:
             raise LockError(
-                f"{self.directory} is not there: is its file system mounted? {self._anew()}"
+                f"{self.directory} is not there: is its file system mounted? {self._reset_remedy()}"
             )
         new = self.directory.with_name(f".{self.directory.name}.{secrets.token_hex(8)}")
         new.mkdir()
@@ -169,7 +169,7 @@ class LockFiles:
         finally:
             os.close(directory)
 
-    def _place(self, named: ConfigId) -> Path:
+    def _list_path(self, named: ConfigId) -> Path:
         return self.directory / f"list-{named[0]}.{named[1]}.json"
 
     def _read(self, place: Path) -> PoolConfig:
@@ -179,11 +179,11 @@ class LockFiles:
                 raise LockError(f"{place} is of a newer release: install that one here, too")
             return config_from(body)
         except (ValueError, KeyError, TypeError) as error:
-            raise LockError(f"{place} is damaged ({error}). {self._anew()}") from None
+            raise LockError(f"{place} is damaged ({error}). {self._reset_remedy()}") from None
 
     def _write(self, config: PoolConfig) -> None:
         body = {"format": FORMAT, **config_to(config)}
-        write_whole(self._place(config.id), json.dumps(body))
+        write_whole(self._list_path(config.id), json.dumps(body))
 
 
 class LockPort:

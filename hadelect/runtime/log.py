@@ -125,7 +125,7 @@ class Writer(threading.Thread):
     def run(self) -> None:
         while (record := self._waiting.get()) is not None:
             if why := self._write(record):
-                self._insist(record, why)
+                self._retry_write(record, why)
         self.sink.close()
 
     def _write(self, record: logging.LogRecord) -> str:
@@ -134,7 +134,7 @@ class Writer(threading.Thread):
         sink.handle(record)
         return sink.trouble
 
-    def _insist(self, record: logging.LogRecord, why: str) -> None:
+    def _retry_write(self, record: logging.LogRecord, why: str) -> None:
         """Try until the line is written or the writer has to end."""
         self._dropped_before = self.entrance.dropped
         while why:

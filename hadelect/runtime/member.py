@@ -5,9 +5,17 @@ Law: this file never touches the process itself (signals and exit codes belong t
 """
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path
 from typing import Any, Protocol
+
+import grpc
+from grpc_health.v1 import health_pb2_grpc
+from grpc_health.v1.health import aio as health_aio
+from grpc_health.v1.health_pb2 import HealthCheckResponse
 
 from hadelect import __version__
 from hadelect.config.model import Config
@@ -20,26 +28,26 @@ from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.text import explained, stranger, unfenced
 from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis, Name, Role, Rules
-from hadelect.pb.control_pb2 import StatusReply
+from hadelect.pb.control_pb2 import CommandReply, StatusReply
+from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver, history, ports, tls
 from hadelect.runtime.collector_ad import CollectorAd
-from hadelect.runtime.condor_had import LeadsBeside
 from hadelect.runtime.control import CommandDeps, Commands, ControlService, Watchers
 from hadelect.runtime.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.runtime.event_log import EventLog, EventReaders
+from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
 from hadelect.runtime.history import HistoryReader
 from hadelect.runtime.http import HttpServer, HttpView, WebView, served
 from hadelect.runtime.lock_file import lock_port
 from hadelect.runtime.membership import difference, file_of, own_rules
 from hadelect.runtime.metrics import Metrics
 from hadelect.runtime.peers import LocalMember, Peers
-from hadelect.runtime.ports import DatagramDeps, Datagrams, PortError
+from hadelect.runtime.ports import Datagrams, PortError, add_socket
 from hadelect.runtime.readiness import keep_asking
 from hadelect.runtime.recorder import recorder_of
 from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
-from hadelect.runtime.resolver import AddressBook, Lookup, Resolver, lookup
-from hadelect.runtime.server import Server, Services
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.status import (
     Facts,
@@ -50,12 +58,19 @@ from hadelect.runtime.status import (
     status_dict,
     status_of,
 )
-from hadelect.runtime.supervisor_client import ForeignWatch
-from hadelect.runtime.threads import in_a_thread
+from hadelect.runtime.threads import in_a_daemon_thread, in_a_thread
 from hadelect.runtime.timeline import PoolHistory
+from hadelect.runtime.transport import (
+    AddressBook,
+    Lookup,
+    Resolver,
+    lookup,
+    server_options,
+    strict_server,
+)
 from hadelect.runtime.wire import Wire
+from hadelect.supervisor.linux import Notifier, set_timer_slack
 from hadelect.supervisor.packets import Body
-from hadelect.supervisor.systemd import Notifier
 
 DISK_SECONDS = 3.0  # A write that takes longer counts as failed until it returns.
 FAREWELL_SECONDS = 0.5  # For the streams to send their last messages.
@@ -117,7 +132,7 @@ class Member:
         timeout = prepared.config.connection_timeout
         ours = LocalMember(rules, wire, self._our_hello, timeout, prepared.tls, self.metrics)
         self.peers = Peers(ours, self.book, self)
-        self.datagrams = Datagrams(DatagramDeps(rules, self.book, self, self.metrics))
+        self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         config = prepared.config
         said = prepared.membership.warning  # `_file_differs` says it as long as it is true.
         warnings = tuple(text for text in config.warnings if text != said)
@@ -129,16 +144,18 @@ class Member:
             self.book,
             prepared.tls,
             self.status,
-            self._patience,
+            self._command_timeout,
             self._reloads.reload,
         )
         self._commands = commands = Commands(deps)
         store = prepared.store
         self._lock = lock_port(config, store.found.record if store.current else None, self.hear)
-        self._archive = HistoryReader(config.state_dir / history.FILE)
-        control = ControlService(commands, self.watchers, self._archive, self._reloads.reload)
-        self._past = PoolHistory(deps, self._archive)
-        self._server = Server(Services(self.peers, commands, control, self.metrics))
+        self._history_reader = HistoryReader(config.state_dir / history.FILE)
+        control = ControlService(
+            commands, self.watchers, self._history_reader, self._reloads.reload
+        )
+        self._pool_history = PoolHistory(deps, self._history_reader)
+        self._server = Server(self.peers, commands, control, self.metrics)
         self._http: HttpServer | None = None
         self._replication = client_of(config, self.driver, self.metrics.replicas)
         self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
@@ -146,7 +163,7 @@ class Member:
         self._foreign = ForeignWatch(self._program, self._on_foreign)
         watchdog = around.systemd.watchdog_seconds
         interval = min(driver.SECONDS, watchdog or driver.SECONDS)
-        self._pulse = Pulse(self._look_around, interval, self.log.warning)
+        self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
 
     # --- start and stop ------------------------------------------------------------------------
 
@@ -193,7 +210,7 @@ class Member:
         self._pulse.beat()
         socket = self._server.keep_socket(self.config.control_socket, self.log.warning)
         hold = self._commands.end_hold_in_time()
-        lasting_parts = (self.peers.run(), self.book.keep(), self._tell_status(), socket, hold)
+        lasting_parts = (self.peers.run(), self.book.keep(), self._log_status(), socket, hold)
         for part in (*lasting_parts, *others):
             self._task(part)
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
@@ -220,7 +237,7 @@ class Member:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.gather(self._server.stop(FAREWELL_SECONDS), self._ad.withdraw())
         self.datagrams.close()
-        self._archive.close()
+        self._history_reader.close()
         if self._http is not None:
             await in_a_thread(self._http.close)
         await in_a_thread(lambda: self._prepared.store.close(DISK_SECONDS))
@@ -231,7 +248,7 @@ class Member:
 
     # --- parts that run until the end ----------------------------------------------------------
 
-    def _look_around(self) -> None:
+    def _on_pulse(self) -> None:
         """Called at every pulse: systemd's time limits, silent streams, a disk that hangs."""
         if self._systemd.watchdog_seconds is not None:
             self._systemd.watchdog()
@@ -257,7 +274,7 @@ class Member:
         if because != self.driver.state.fitness.unready:
             self.hear(ReadinessChanged(because))
 
-    async def _tell_status(self) -> None:
+    async def _log_status(self) -> None:
         while True:
             interval = max(1.0, self.config.log.update_interval)
             try:
@@ -335,9 +352,8 @@ class Member:
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
             warnings.append(unfenced(self.rules))
         for peer in self.driver.state.peers:
-            if (
-                not peer.refused_because and peer.name != LOCK
-            ):  # A refusal is in the status already, with its reason.
+            # A refusal is in the status already, with its reason.
+            if not peer.refused_because and peer.name != LOCK:
                 stands_ms = Millis(self.rules.refused_ms + self.rules.lease_ms)
                 warnings += self.peers.link(peer.name).warnings(stands_ms)
         facts = replace(self._facts, warnings=tuple(warnings))
@@ -362,7 +378,7 @@ class Member:
             found = self.book.everywhere()
             self._supervisor.set_peers((endpoint.ip, endpoint.port) for endpoint in found)
 
-    def _patience(self) -> float:
+    def _command_timeout(self) -> float:
         config = self.config
         return config.controllee.stop_timeout + config.hooks_take + 3 * config.lease + 5
 
@@ -440,7 +456,7 @@ class Member:
             status=lambda: status_dict(self.status()),
             page=self._page,
             metrics=self._metrics_text,
-            web=WebView(explain=self._explain, timeline=self._past.timeline),
+            web=WebView(explain=self._explain, timeline=self._pool_history.timeline),
         )
         self._http = served(self._prepared.config, view, self.note)
 
@@ -474,3 +490,83 @@ class Member:
         dropped.labels("history").set(self._prepared.history.dropped)
         dropped.labels("flight").set(self.recorder.dropped if self.recorder else 0)
         return self.metrics.text(self.rules, self.driver.state, self.driver.now)
+
+
+# --- Its gRPC server: Election for members, Control for operators, the standard health service ---
+#
+# Law: there is one server with two entrances, the HAD_LIST port and the Unix socket. Each method
+#      checks through which one a call came: members must use TCP, commands must use the socket.
+#      Calls of unknown methods are counted and dropped (transport.py).
+
+ELECTION = "hadelect.v1.Election"
+# gRPC starts its threads with its first server. After each message they look for more work ten
+# times. Timers that slip by 250 ms would save another seventh of the CPU at rest. But on a busy
+# machine about one message in some thousand is only seen at such a look.
+IDLE_SLIP_MS = 50
+SOCKET_CHECK_SECONDS = 2.0  # Between two looks at the Unix socket.
+SERVICES = ("", ELECTION, "hadelect.v1.Control")
+
+
+class Server:
+    """The server without its ports; runtime/ports.py adds them."""
+
+    def __init__(
+        self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics
+    ) -> None:
+        self._peers = peers
+        self._commands = commands
+        self._control = control
+        self._metrics = metrics
+        self._health = health_aio.HealthServicer()
+        set_timer_slack(IDLE_SLIP_MS)
+        self.grpc = self._build()
+        set_timer_slack(0)
+        self._second: grpc.aio.Server | None = None  # Only for a Unix socket that was deleted.
+
+    def _build(self) -> grpc.aio.Server:
+        refused = self._metrics.message
+        server = strict_server(server_options(), lambda: refused("unknown", "in", "refused"))
+        # Connect takes bytes, so that this member refuses and counts whatever is not an envelope.
+        calls = {
+            "Connect": grpc.stream_stream_rpc_method_handler(self._peers.accept),
+            "Operate": grpc.unary_unary_rpc_method_handler(
+                self._commands.operate,
+                request_deserializer=OperateRequest.FromString,
+                response_serializer=CommandReply.SerializeToString,
+            ),
+        }
+        server.add_registered_method_handlers(ELECTION, calls)
+        add_ControlServicer_to_server(self._control, server)
+        health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
+        return server
+
+    async def start(self) -> None:
+        await self.health(serving=False)
+        await self.grpc.start()
+
+    async def keep_socket(self, path: Path, note: Callable[[str], None]) -> None:
+        """Until cancelled: if the Unix socket was deleted, make it again. A disk that hangs stops
+        this task only.
+        """
+        while True:
+            await asyncio.sleep(SOCKET_CHECK_SECONDS)
+            with contextlib.suppress(OSError, PortError):
+                if await in_a_daemon_thread("socket", path.exists):
+                    continue
+                if self._second is not None:  # First: gRPC deletes the path of a server that stops.
+                    await self._second.stop(None)
+                self._second = server = self._build()
+                await in_a_daemon_thread("socket", partial(add_socket, server, path))
+                await server.start()
+                note(f"HAD_CONTROL_SOCKET: {path} was deleted, and is there again")
+
+    async def health(self, *, serving: bool) -> None:
+        status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
+        for service in SERVICES:
+            await self._health.set(service, status)
+
+    async def stop(self, grace: float) -> None:
+        await self._health.enter_graceful_shutdown()
+        if self._second is not None:
+            await self._second.stop(None)
+        await self.grpc.stop(grace)

@@ -15,15 +15,22 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
 from hadelect.core.state import LONG_AGO
 from hadelect.core.vocabulary import Millis, Name, Rules, public_name
-from hadelect.runtime import condor_had, transport
+from hadelect.runtime import foreign, transport
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.fields import ProtocolError
-from hadelect.runtime.handshake import Handshake, HandshakeLimit, HandshakeRefused, admits
 from hadelect.runtime.log import RateLimited, and_more
 from hadelect.runtime.metrics import Metrics
-from hadelect.runtime.resolver import AddressBook, Endpoint, Unresolvable
-from hadelect.runtime.session import Session, StreamEnded, receive, say
-from hadelect.runtime.tls import Credentials
+from hadelect.runtime.session import (
+    Handshake,
+    HandshakeLimit,
+    HandshakeRefused,
+    Session,
+    StreamEnded,
+    receive,
+    say,
+)
+from hadelect.runtime.tls import Credentials, admits
+from hadelect.runtime.transport import AddressBook, Endpoint, Unresolvable
 from hadelect.runtime.wire import Opened, Wire
 
 # --- The connection to one peer ---
@@ -50,11 +57,11 @@ class StreamListener(Protocol):
 class Link:
     """One peer: its stream, if there is one, and what was last reported about it."""
 
-    def __init__(self, name: Name, ears: StreamListener) -> None:
+    def __init__(self, name: Name, listener: StreamListener) -> None:
         self.name = name
         self.note = RateLimited[str](
-            lambda text, more: ears.note(
-                and_more(text, more), warning=text.endswith(condor_had.RUNS_THERE)
+            lambda text, more: listener.note(
+                and_more(text, more), warning=text.endswith(foreign.CONDOR_HAD_RUNS)
             )
         )
         self.session: Session | None = None
@@ -74,7 +81,7 @@ class Link:
         self.trouble: str | None = None  # The kind of problem that was logged last.
         self.hurry = asyncio.Event()
 
-    async def nap(self, seconds: float) -> None:
+    async def sleep(self, seconds: float) -> None:
         """Wait for `seconds`, or until `hurry` is set."""
         try:
             async with asyncio.timeout(seconds):
@@ -193,16 +200,16 @@ class LocalMember:
 
 
 class Peers:
-    def __init__(self, ours: LocalMember, book: AddressBook, ears: StreamListener) -> None:
+    def __init__(self, ours: LocalMember, book: AddressBook, listener: StreamListener) -> None:
         self._local = ours
         self._book = book
-        self._ears = ears
+        self._listener = listener
         self._greeter = Handshake(ours.rules.me, ours.wire, ours.hello)
-        self._links = {name: Link(name, ears) for name in ours.rules.others}
+        self._links = {name: Link(name, listener) for name in ours.rules.others}
         self._dialling: dict[Name, asyncio.Task[None]] = {}
         self._runs = False
         self._refused: dict[Name, str] = {}
-        self._tell_strange = RateLimited(self._hear_strange)
+        self._tell_strange = RateLimited(self._report_unlisted)
         self._handshake_limit = HandshakeLimit()
         self._tasks = asyncio.TaskGroup()  # Started by run().
         self._closing = False
@@ -241,7 +248,7 @@ class Peers:
         self._local = replace(self._local, rules=rules)
         wanted = dict.fromkeys((*rules.others, *former))
         for name in wanted:
-            self._links.setdefault(name, Link(name, self._ears))
+            self._links.setdefault(name, Link(name, self._listener))
             if self._runs and name not in self._dialling:
                 self._dial(name)
         for name in [name for name in self._dialling if name not in wanted]:
@@ -290,16 +297,16 @@ class Peers:
     async def _keep(self, link: Link) -> None:
         failures = (Unreachable, Unresolvable, ShortLived, HandshakeRefused)
         while not self._closing:
-            await self._our_turn(link)
+            await self._wait_to_dial(link)
             retrying = AsyncRetrying(
-                retry=retry_if_exception_type(failures), wait=self._pause(link), sleep=link.nap
+                retry=retry_if_exception_type(failures), wait=self._pause(link), sleep=link.sleep
             )
             async for attempt in retrying:
                 with attempt:
-                    await self._visit(link)
-            await link.nap(random.uniform(0.01, 0.05))  # noqa: S311 - so that a quick end is no busy loop.
+                    await self._connect_once(link)
+            await link.sleep(random.uniform(0.01, 0.05))  # noqa: S311 - so that a quick end is no busy loop.
 
-    async def _our_turn(self, link: Link) -> None:
+    async def _wait_to_dial(self, link: Link) -> None:
         """Wait until this member has to dial.
 
         Without a stream the member with the lower priority dials at once, the other one after half
@@ -307,7 +314,7 @@ class Peers:
         """
         await link.wanted.wait()
         while self._is_senior(link) and link.session is None:
-            await link.nap(self._local.rules.lease_ms / 2000)
+            await link.sleep(self._local.rules.lease_ms / 2000)
             if link.wanted.is_set():
                 return
             await link.wanted.wait()
@@ -332,7 +339,7 @@ class Peers:
 
         return pause
 
-    async def _visit(self, link: Link) -> None:
+    async def _connect_once(self, link: Link) -> None:
         """Connect once, until another connection is wanted. Raises what `_keep` retries."""
         if self._closing or not link.wanted.is_set():  # The peer dialled first, or is heard again.
             return
@@ -344,13 +351,13 @@ class Peers:
             async with AsyncExitStack() as stack:
                 dialled = transport.dial(endpoint, host, options, self._local.tls)
                 channel = await stack.enter_async_context(dialled)
-                call, opened = await self._greet(link, channel, endpoint)
+                call, opened = await self._exchange_hellos(link, channel, endpoint)
                 connection = stack.pop_all()
         except (Unreachable, Unresolvable) as error:
             kind = "unresolvable" if isinstance(error, Unresolvable) else "down"
             # TLS problems are a kind of their own, so that they are logged even after "refused".
             kind = "TLS" if "TLS" in str(error) else kind
-            kind = "condor_had" if str(error) == condor_had.RUNS_THERE else kind
+            kind = "condor_had" if str(error) == foreign.CONDOR_HAD_RUNS else kind
             self._trouble(link, kind, str(error))
             raise
         except HandshakeRefused as error:
@@ -358,7 +365,7 @@ class Peers:
             raise
         link.wanted.clear()
         began = asyncio.get_running_loop().time()
-        self._tasks.create_task(self._talk(link, connection, call, opened))
+        self._tasks.create_task(self._run_dialled(link, connection, call, opened))
         await link.wanted.wait()
         if asyncio.get_running_loop().time() - began < STEADY_SECONDS:
             raise ShortLived
@@ -371,11 +378,13 @@ class Peers:
         whole = self._local.hello_timeout
         return whole if link.session is None else min(whole, max(QUICK_SECONDS, heartbeat / 2))
 
-    async def _talk(self, link: Link, channel: AsyncExitStack, call: Any, opened: Opened) -> None:
+    async def _run_dialled(
+        self, link: Link, channel: AsyncExitStack, call: Any, opened: Opened
+    ) -> None:
         async with channel:
-            await self._converse(link, call, opened, call)
+            await self._run_session(link, call, opened, call)
 
-    async def _greet(
+    async def _exchange_hellos(
         self, link: Link, channel: grpc.aio.Channel, endpoint: Endpoint
     ) -> tuple[Any, Opened]:
         """Open a stream and exchange Hellos. Raises Unreachable, HandshakeRefused."""
@@ -396,8 +405,8 @@ class Peers:
             because = str(ended)
             if "refused" not in because and link.session is None:
                 place = (endpoint.ip, endpoint.port)
-                if await condor_had.answers(*place, QUICK_SECONDS):
-                    because = condor_had.RUNS_THERE
+                if await foreign.is_condor_daemon_at(*place, QUICK_SECONDS):
+                    because = foreign.CONDOR_HAD_RUNS
             raise Unreachable(because) from None
         except ProtocolError as error:
             self._local.metrics.message("unknown", "in", "refused")
@@ -414,7 +423,7 @@ class Peers:
             return
         try:
             async with self._handshake_limit.within(HELLO_SECONDS, address):
-                opened = await self._welcome(context, address)
+                opened = await self._answer_hello(context, address)
         except (StreamEnded, ProtocolError, TimeoutError) as error:
             self._local.metrics.message("unknown", "in", "refused")
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error) or "no Hello in time")
@@ -424,9 +433,9 @@ class Peers:
             self._refuse(error)
             return
         self._book.found(opened.sender, address)
-        await self._converse(self._links[opened.sender], context, opened, None)
+        await self._run_session(self._links[opened.sender], context, opened, None)
 
-    async def _welcome(self, context: Any, address: str) -> Opened:
+    async def _answer_hello(self, context: Any, address: str) -> Opened:
         """Check a caller's Hello and answer with ours.
 
         Raises StreamEnded, ProtocolError, HandshakeRefused.
@@ -449,7 +458,7 @@ class Peers:
     def _hello(self) -> bytes:
         return self._local.wire.encode(self._local.hello())
 
-    async def _converse(self, link: Link, stream: Any, opened: Opened, call: Any) -> None:
+    async def _run_session(self, link: Link, stream: Any, opened: Opened, call: Any) -> None:
         if self._is_crossed(link, ours=call is not None):
             return
         session = Session(stream, self._local.wire, self._local.metrics)
@@ -491,7 +500,7 @@ class Peers:
             return  # A newer stream has replaced this one.
         link.heard(opened.message)
         link.config_digest = opened.config_digest
-        self._ears.hear(Received(link.name, opened.message))
+        self._listener.hear(Received(link.name, opened.message))
 
     def _trouble(self, link: Link, kind: str, because: str) -> None:
         """Log a problem when its kind changes, not at every attempt."""
@@ -505,10 +514,10 @@ class Peers:
         self._local.metrics.message("Hello", "in", "refused")
         if error.sender in self._local.rules.others:
             # Tell the core each time: mode none must know that a peer is reachable but refused.
-            self._ears.hear(PeerRefused(error.sender, error.because, error.hello))
+            self._listener.hear(PeerRefused(error.sender, error.because, error.hello))
             return
         if error.hello and error.hello.config:  # It may know that we belong to its pool.
-            self._ears.hear(PeerRefused(error.sender, "", error.hello))
+            self._listener.hear(PeerRefused(error.sender, "", error.hello))
             if self._local.wire.knows(error.sender):
                 return
         if self._refused.get(error.sender) == error.because:
@@ -518,5 +527,5 @@ class Peers:
         self._refused[error.sender] = error.because
         self._tell_strange(error)
 
-    def _hear_strange(self, error: HandshakeRefused, left_out: int) -> None:
-        self._ears.hear(PeerRefused(error.sender, and_more(error.because, left_out)))
+    def _report_unlisted(self, error: HandshakeRefused, left_out: int) -> None:
+        self._listener.hear(PeerRefused(error.sender, and_more(error.because, left_out)))

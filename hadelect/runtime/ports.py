@@ -22,13 +22,13 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import is_literal
 from hadelect.core.effects import SendDatagram
 from hadelect.core.events import DeathNotice, Received
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import dataclass
 from hadelect.core.messages import DeathProof, Probe, ProbeReply
 from hadelect.core.vocabulary import Millis, Name, Rules, Term, public_name
 from hadelect.runtime.metrics import Metrics
 from hadelect.runtime.peers import StreamListener
-from hadelect.runtime.resolver import AddressBook, lookup
 from hadelect.runtime.tls import Credentials
+from hadelect.runtime.transport import AddressBook, lookup
 from hadelect.supervisor import death_notice
 
 ANY = "::"
@@ -182,20 +182,15 @@ def _any() -> str:
 KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}
 
 
-@dataclass(frozen=True, slots=True)
-class DatagramDeps:
-    """Dependencies of the datagrams."""
-
-    rules: Rules
-    book: AddressBook
-    ears: StreamListener
-    metrics: Metrics
-
-
 class Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, ports: DatagramDeps) -> None:
-        self._ports = ports
-        self._pool = ports.rules.identity.pool
+    def __init__(
+        self, rules: Rules, book: AddressBook, listener: StreamListener, metrics: Metrics
+    ) -> None:
+        self._rules = rules
+        self._book = book
+        self._listener = listener
+        self._metrics = metrics
+        self._pool = rules.identity.pool
         self._sock: socket.socket | None = None
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -207,7 +202,7 @@ class Datagrams(asyncio.DatagramProtocol):
 
     def follow(self, rules: Rules) -> None:
         """The pool has other members."""
-        self._ports = replace(self._ports, rules=rules)
+        self._rules = rules
 
     def close(self) -> None:
         self._sock = None
@@ -215,7 +210,7 @@ class Datagrams(asyncio.DatagramProtocol):
             self._transport.close()
 
     def send(self, effect: SendDatagram) -> None:
-        me, message = self._ports.rules.me, effect.message
+        me, message = self._rules.me, effect.message
         if isinstance(message, Probe):
             data = death_notice.probe(self._pool, me, message.term, message.sent_at)
         else:
@@ -223,9 +218,9 @@ class Datagrams(asyncio.DatagramProtocol):
         self._send(effect.to, data, public_name(type(message)))
 
     def _send(self, to: Name, data: bytes, kind: str) -> None:
-        endpoint = self._ports.book.endpoint(to)
+        endpoint = self._book.endpoint(to)
         if endpoint is None or self._sock is None:
-            self._ports.metrics.message(kind, "out", "dropped")
+            self._metrics.message(kind, "out", "dropped")
             return
         address: tuple[Any, ...] = (endpoint.ip, endpoint.port)
         if self._sock.family == socket.AF_INET6 and ":" not in endpoint.ip:
@@ -234,7 +229,7 @@ class Datagrams(asyncio.DatagramProtocol):
         with contextlib.suppress(OSError):
             self._sock.sendto(data, address)
             result = "ok"
-        self._ports.metrics.message(kind, "out", result)
+        self._metrics.message(kind, "out", result)
 
     # --- asyncio.DatagramProtocol --------------------------------------------------------------
 
@@ -242,16 +237,16 @@ class Datagrams(asyncio.DatagramProtocol):
         try:
             heard = death_notice.decode(data)
         except ValueError:
-            self._ports.metrics.message("unknown", "in", "refused")
+            self._metrics.message("unknown", "in", "refused")
             return
-        rules = self._ports.rules
+        rules = self._rules
         sender = Name(heard.sender)
         known = heard.pool == self._pool and sender in rules.others
         if not known or (heard.kind == "released" and heard.leader not in rules.voters):
-            self._ports.metrics.message("unknown", "in", "refused")
+            self._metrics.message("unknown", "in", "refused")
             return
-        self._ports.metrics.message(KINDS[heard.kind], "in", "ok")
-        self._ports.ears.hear(event_of(heard))
+        self._metrics.message(KINDS[heard.kind], "in", "ok")
+        self._listener.hear(event_of(heard))
 
     def error_received(self, exc: Exception) -> None:
         """Ignore the error: a peer's port is closed, and its silence says the same."""

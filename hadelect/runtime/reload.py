@@ -19,7 +19,7 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.runtime import log
 from hadelect.runtime.supervisor_client import next_program
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
-from hadelect.runtime.tls import KeyPair, TlsError
+from hadelect.runtime.tls import KeyPair, TlsError, read_and_try
 from hadelect.supervisor.packets import Body
 
 # --- Which changes a reload may apply ---
@@ -298,9 +298,7 @@ def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
     pair = None
     if merged.tls is not None:
         try:
-            from hadelect.runtime import tls_check  # noqa: PLC0415 - only needed with TLS
-
-            pair = tls_check.tried(merged.tls, merged.me.host, alone=alone)
+            pair = read_and_try(merged.tls, merged.me.host, alone=alone)
             merged = replace(merged, warnings=(*merged.warnings, *pair.warnings))
         except TlsError as error:
             problems.append(str(error))

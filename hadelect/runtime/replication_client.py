@@ -98,15 +98,15 @@ class ReplicationClient(Observer):
         loop = asyncio.get_running_loop()
         if self._outbox is not None:
             self._tell(self._deps.look())
-            self._say(self._question(effect))
+            self._say(self._request_for(effect))
         if effect.errand is CommandKind.FLUSH_STATE:
             seconds = self._deps.flush_seconds
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
     def cancel(self, effect: Cancel) -> None:
-        if self._over(effect.id) is not None:
-            self._say(self._word(cancel=pb.Cancel(id=effect.id)))
+        if self._pop_request(effect.id) is not None:
+            self._say(self._envelope(cancel=pb.Cancel(id=effect.id)))
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
         match event:
@@ -121,11 +121,11 @@ class ReplicationClient(Observer):
         daemons = self._all_daemons()
         if daemons != self._daemons:
             self._daemons = daemons
-            self._say(self._word(daemons=daemons))
+            self._say(self._envelope(daemons=daemons))
         told = put_told(told_of(self._deps.rules(), state))
         if told != self._told:
             self._told = told
-            self._say(self._word(told=told))
+            self._say(self._envelope(told=told))
 
     def _all_daemons(self) -> pb.Daemons:
         rules = self._deps.rules()
@@ -142,16 +142,16 @@ class ReplicationClient(Observer):
 
     # --- commands ------------------------------------------------------------------------------
 
-    def _question(self, run: Run) -> pb.FromHad:
+    def _request_for(self, run: Run) -> pb.FromHad:
         if run.errand is CommandKind.FLUSH_STATE:
-            return self._word(flush=pb.Flush(id=run.id, term=run.term, successor=run.new or ""))
+            return self._envelope(flush=pb.Flush(id=run.id, term=run.term, successor=run.new or ""))
         state = self._deps.look()
         known = put_version(newest_heard(state))
         asked = pb.Prepare(id=run.id, term=run.term, known=known, after=led_before(state))
-        return self._word(prepare=asked)
+        return self._envelope(prepare=asked)
 
     def _too_late(self, number: int) -> None:
-        self._say(self._word(cancel=pb.Cancel(id=number)))
+        self._say(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
@@ -161,13 +161,13 @@ class ReplicationClient(Observer):
         A daemon that answers may take its time; a silent one may have come back by now.
         """
         if not self._answers:
-            self._end(number, Outcome.UNKNOWN, self._silent())
+            self._end(number, Outcome.UNKNOWN, self._no_answer_text())
 
     def _end(self, number: int, outcome: Outcome, because: str) -> None:
-        if self._over(number) is not None:
+        if self._pop_request(number) is not None:
             self._hear(CommandFinished(number, outcome, because))
 
-    def _over(self, number: int) -> Run | None:
+    def _pop_request(self, number: int) -> Run | None:
         limit = self._limits.pop(number, None)
         if limit is not None:
             limit.cancel()
@@ -183,10 +183,10 @@ class ReplicationClient(Observer):
                 retry=retry_if_exception_type(Unanswered), wait=wait
             ):
                 with attempt:
-                    await self._visit()
+                    await self._connect_once()
             await asyncio.sleep(FIRST_BACKOFF)
 
-    async def _visit(self) -> None:
+    async def _connect_once(self) -> None:
         """Open one stream, use it until its end. Raises Unanswered if the daemon did not answer."""
         task = asyncio.current_task()
         # gRPC swallows a cancel that comes during a call.
@@ -223,7 +223,7 @@ class ReplicationClient(Observer):
         self._outbox, self._told, self._daemons = asyncio.Queue(), None, None
         self._tell(self._deps.look())
         for run in self._asked.values():
-            self._say(self._question(run))
+            self._say(self._request_for(run))
 
     async def _words(self) -> AsyncIterator[pb.FromHad]:
         outbox = self._outbox
@@ -234,7 +234,7 @@ class ReplicationClient(Observer):
         if self._outbox is not None:
             self._outbox.put_nowait(word)
 
-    def _word(self, **message: Any) -> pb.FromHad:
+    def _envelope(self, **message: Any) -> pb.FromHad:
         rules = self._deps.rules()
         pool = rules.identity.pool
         return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
@@ -270,7 +270,7 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        self._changed(replace(self._replica, ready=False, problem=self._silent()))
+        self._changed(replace(self._replica, ready=False, problem=self._no_answer_text()))
 
     def warning(self) -> str:
         return (
@@ -278,7 +278,7 @@ class ReplicationClient(Observer):
             " `hadelect state list` names them, `hadelect state forget` removes one"
         )
 
-    def _silent(self) -> str:
+    def _no_answer_text(self) -> str:
         return (
             f"the replication daemon does not answer on {self._deps.socket}:"
             " start `hadelect replication`, or look at its log"

@@ -6,8 +6,10 @@ Law: nothing here waits for a peer. If the start is refused, everything opened h
 
 import contextlib
 import errno
+import getopt
 import socket
 from collections.abc import Callable
+from pathlib import Path
 from typing import TypeVar
 
 from hadelect.config.errors import ConfigError
@@ -128,3 +130,44 @@ def log_of(config: Config) -> Log:
             f"{config.log.variable}: {config.log.path}: {error.strerror};"
             " name a file that this user may write"
         ) from error
+
+
+# --- The command line; the CLI has checked it already ---
+
+
+class UsageError(Exception):
+    """The command line has an unknown or invalid option."""
+
+
+@dataclass(frozen=True, slots=True)
+class Arguments:
+    port: int | None = None
+    config: Path | None = None
+    sets: tuple[str, ...] = ()
+    member: str | None = None
+
+
+def parse(argv: list[str]) -> Arguments:
+    """Raises UsageError.
+
+    The supervisor of an older release passes --reset-membership at every start of a daemon. It is
+    ignored here: the first start has done it already.
+    """
+    try:
+        options, rest = getopt.getopt(
+            argv, "p:", ["port=", "config=", "set=", "member=", "reset-membership"]
+        )
+    except getopt.GetoptError as error:
+        raise UsageError(f"{error}; see `hadelect had --help`") from None
+    if rest:
+        raise UsageError(f"{rest[0]} is not an option; see `hadelect had --help`")
+    given = dict(options)
+    port = given.get("-p") or given.get("--port")
+    if port is not None and not (port.isdecimal() and 0 < int(port) < 65536):
+        raise UsageError(f"-p {port}: a port is a number from 1 to 65535")
+    return Arguments(
+        port=int(port) if port is not None else None,
+        config=Path(given["--config"]) if "--config" in given else None,
+        sets=tuple(value for name, value in options if name == "--set"),
+        member=given.get("--member"),
+    )

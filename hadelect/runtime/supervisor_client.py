@@ -23,11 +23,9 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import PLANNED, CommandKind, ControlleeState, Outcome, Term
 from hadelect.runtime.log import OnOutput, OutputReader, readers
-from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
-from hadelect.supervisor.foreign import find_foreign
 from hadelect.supervisor.linux import boottime_ms, has_ended
 from hadelect.supervisor.packets import Body, JunkError, Packet, number, prose, text, truth
 from hadelect.supervisor.spec import ConfigurationError, Spec
@@ -310,7 +308,7 @@ class Errands:
             self._arm(effect, 0, self._nothing_to_do)
             return
         probe = effect.errand is CommandKind.CHECK
-        environment = [*(self._of_probe if probe else []), *self._told(effect)]
+        environment = [*(self._of_probe if probe else []), *self._environment_for(effect)]
         body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
         limit_ms = int(spec.timeout * 1000)
         user = self._user if probe else None
@@ -340,7 +338,7 @@ class Errands:
         for errand in tuple(self._running):
             self._over(errand, "the supervisor is gone")
 
-    def _told(self, run: Run) -> list[list[str]]:
+    def _environment_for(self, run: Run) -> list[list[str]]:
         told = {
             **self._environment,
             "HADELECT_TERM": str(run.term),
@@ -727,47 +725,3 @@ class SupervisorClient:
             # The tree has stopped already. Its secret was sent then, or is lost.
             over = ControlleeChanged(Term(term), _STOPPED, because=because, asked=True)
             self._on_event(replace(over, next_secret_hash=self._hash))
-
-
-# --- A scheduler that hadelect did not start ---
-#
-# 1. It counts if two looks have seen it: `slurmctld -V` is over by then.
-# 2. The looks are in a thread that nobody waits for: /proc may hang.
-
-LOOK_MS = 5_000
-CONFIRM_MS = 1_000  # After something has changed.
-
-
-class ForeignWatch:
-    """Must be created inside a running loop."""
-
-    def __init__(self, argv: Callable[[], tuple[str, ...]], tell: Callable[[int], None]) -> None:
-        """`argv()`: the controllee's; empty if we start no program. `tell(pid)` is called after a
-        change; 0 = there is none any more.
-        """
-        self._argv = argv
-        self._tell = tell
-        self._seen = self._told = (0, 0)
-        self._due = 0
-        self._looks = False
-
-    def look(self) -> None:
-        """Call this every second or so: it looks when it is time."""
-        if self._looks or boottime_ms() < self._due:
-            return
-        self._looks = True
-        argv, supervisor = self._argv(), os.getppid()
-        look = in_a_daemon_thread("foreign", lambda: find_foreign(argv, supervisor))
-        look.add_done_callback(self._on_looked)
-
-    def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
-        self._looks = False
-        if look.cancelled() or look.exception():  # No thread, or no descriptor: try again.
-            self._due = boottime_ms() + LOOK_MS
-            return
-        seen, before = look.result(), self._seen
-        self._seen = seen
-        self._due = boottime_ms() + (LOOK_MS if seen == before else CONFIRM_MS)
-        if seen == before != self._told:
-            self._told = seen
-            self._tell(seen[1])

@@ -25,9 +25,9 @@ from hadelect.runtime import transport
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.control import CommandDeps
 from hadelect.runtime.history import Busy, Excerpt, HistoryReader, entry_of
-from hadelect.runtime.resolver import Unresolvable
 from hadelect.runtime.session import reason
 from hadelect.runtime.status import leads_or_follows
+from hadelect.runtime.transport import Unresolvable
 
 DAY = 86_400.0
 MOST = 100  # Leaders, and other changes, in one reply.

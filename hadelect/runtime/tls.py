@@ -1,17 +1,26 @@
-"""This member's certificate: the content of its files, and how long it is valid."""
+"""This member's certificate: its files, whether members accept it, and how long it is valid."""
 
 import asyncio
+import os
+import secrets
 import shlex
+import ssl
 import stat
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from collections.abc import Set as AbstractSet
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from ipaddress import ip_address
 from pathlib import Path
+from typing import Any
 
 import grpc
+import grpc.aio
 
 from hadelect.config.model import TlsSpec
-from hadelect.core.frozen import dataclass
+from hadelect.config.values import is_literal
+from hadelect.core.frozen import dataclass, replace
 
 # --- The files of the certificate, and warnings for operators ---
 
@@ -26,7 +35,7 @@ class TlsError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """The three files, as PEM, and the result of their check (tls_check.py)."""
+    """The three files, as PEM, and the result of their check (`read_and_try`)."""
 
     cert: bytes
     key: bytes
@@ -109,11 +118,8 @@ def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Crede
     """
     if tls is None:
         return None
-    # Imported only with TLS, because it costs memory, and now, because at a reload an upgrade may
-    # have replaced our files.
-    from hadelect.runtime import tls_check  # noqa: PLC0415
 
-    return Credentials(tls_check.tried(tls, host, alone=alone))
+    return Credentials(read_and_try(tls, host, alone=alone))
 
 
 # --- Warns in good time before the certificate ends ---
@@ -140,3 +146,211 @@ async def watch_expiry(
             warn(text)
         said = text
         await asyncio.sleep(pause_seconds)
+
+
+def admits(names: AbstractSet[str], host: str) -> bool:
+    """Whether a certificate with these names is valid for this HAD_LIST host."""
+    if is_literal(host):
+        address = ip_address(host)
+        return any(is_literal(name) and ip_address(name) == address for name in names)
+    host = host.lower()
+    _, _, domain = host.partition(".")
+    return host in names or (bool(domain) and f"*.{domain}" in names)
+
+
+def expecting(host: str) -> list[tuple[str, Any]]:
+    """The certificate must name `host`. GRPC compares text: an address needs its shortest form."""
+    name = str(ip_address(host)) if is_literal(host) else host
+    return [("grpc.ssl_target_name_override", name)]
+
+
+# --- Tries a certificate before its use: at the start, at a reload, in `hadelect check config` ---
+#
+# Law 1: gRPC decides, because members talk through gRPC: a real handshake through a Unix socket,
+#        with this certificate on both sides. GRPC supports fewer kinds of keys than OpenSSL.
+# Law 2: OpenSSL is asked first, because it says precisely what is wrong; gRPC just closes the
+#        connection.
+# Law 3: a certificate is refused only for its own faults. If the machine is too busy to try it, or
+#        out of descriptors, that is a warning.
+
+NOT_YET, _ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
+PATIENCE_SECONDS = 5.0  # The check takes 10 ms; a reload reports after 10 s that it hangs.
+KEYS = (
+    "for members and authority use ECDSA keys on curve P-256 or P-384, or RSA keys (not Ed25519,"
+    " P-521 or RSA-PSS)"
+)
+NO_PORT = "it cannot open a port with this key"
+
+
+def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
+    """Return the content of the files if members accept it for `host`. Raises TlsError.
+
+    `alone`: this member has no peers. In that case a key that only gRPC refuses is a warning.
+    """
+    pair = read(tls)
+    expires_at = _openssl_accepts(pair, host)
+    doubt = _grpc_accepts(pair, host, alone=alone)
+    warnings = (*pair.warnings, doubt) if doubt else pair.warnings
+    return replace(pair, expires_at=expires_at, warnings=warnings)
+
+
+# --- gRPC: does the certificate work? -------------------------------------------------------------
+
+
+def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
+    """Return a warning; "" = the certificate works. Raises TlsError."""
+    try:
+        why = _call_fails(Credentials(pair), host)
+        if why and _call_fails(None, host):  # It fails without TLS too.
+            raise TimeoutError(why)
+    except TimeoutError as error:
+        return (
+            "HAD_TLS_CERT: it could not be tried with gRPC, through which members talk"
+            f" ({error}): is this machine very busy? hadelect check config tries it again"
+        )
+    if not why:
+        return ""
+    refusal = (
+        "HAD_TLS_CERT: members could not talk with it: gRPC refuses it, though OpenSSL accepts it"
+        f" ({why}); {KEYS}"
+    )
+    if alone and why != NO_PORT:
+        return f"{refusal}; this member runs, because it is the only one"
+    raise TlsError(refusal)
+
+
+def _call_fails(tls: Credentials | None, host: str) -> str:
+    """Call this process itself. Returns why that fails; "" = it works. Raises TimeoutError."""
+    address = f"unix-abstract:hadelect-{os.getpid()}-{secrets.token_hex(8)}"
+    with ThreadPoolExecutor(1) as unused:  # No method is served: "unimplemented" is success.
+        server = grpc.server(unused)
+        try:
+            if tls is None:
+                server.add_insecure_port(address)
+            else:
+                server.add_secure_port(address, tls.server)
+        except RuntimeError:
+            return NO_PORT
+        try:
+            server.start()
+            return _call(address, tls, host)
+        except RuntimeError as error:  # There are too many threads.
+            raise TimeoutError(str(error)) from None
+        finally:
+            server.stop(None).wait(PATIENCE_SECONDS)
+
+
+def _call(address: str, tls: Credentials | None, host: str) -> str:
+    options = [*expecting(host), ("grpc.enable_http_proxy", 0)]
+    with (
+        grpc.insecure_channel(address, options)
+        if tls is None
+        else grpc.secure_channel(address, tls.client, options)
+    ) as channel:
+        call: Callable[..., object] = channel.unary_unary("/hadelect/Try")
+        try:
+            call(b"", timeout=PATIENCE_SECONDS)
+        except grpc.RpcError as ended:
+            code, details = ended.code(), ended.details() or ""
+            if code is grpc.StatusCode.DEADLINE_EXCEEDED:
+                raise TimeoutError(f"no answer within {PATIENCE_SECONDS:g} s") from None
+            if code is not grpc.StatusCode.UNIMPLEMENTED:
+                return details.removesuffix(": OK").rpartition(": ")[2].lower() or code.name
+    return ""
+
+
+# --- OpenSSL: what is wrong, and how long is it valid? --------------------------------------------
+
+
+def _openssl_accepts(pair: KeyPair, host: str) -> float:
+    """Return until when it is valid, in seconds since 1970. Raises TlsError."""
+    try:
+        server, client = (
+            _context(pair, ssl.PROTOCOL_TLS_SERVER),
+            _context(pair, ssl.PROTOCOL_TLS_CLIENT),
+        )
+        shown = _shake_hands(server, client)
+    except (ssl.SSLError, OSError, ValueError) as error:
+        raise TlsError(
+            f"HAD_TLS_CERT: members would not accept it ({_words(error)});"
+            " install a certificate that is valid now, its key, and the authority that signed it"
+        ) from error
+    names = frozenset(str(entry[1]).lower() for entry in shown.get("subjectAltName", ()))
+    if not admits(names, host):
+        raise TlsError(
+            f"HAD_TLS_CERT: it is for {', '.join(sorted(names)) or 'nobody'}, members expect"
+            f" {host}; install one with that subjectAltName"
+        )
+    return _expires_at(shown, pair, client)
+
+
+def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) -> float:
+    """The earliest end in the member's own chain, or the latest end among its authorities if that
+    comes first: an old authority may stay in the file for a while.
+    """
+    chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    chain.load_verify_locations(cadata=_ascii(pair.cert))
+    between = _ends(chain.get_ca_certs())
+    return min([*_ends([shown]), *between, max(_ends(client.get_ca_certs()), default=NEVER)])
+
+
+def _ends(certificates: Iterable[Any]) -> list[float]:
+    return [ssl.cert_time_to_seconds(found["notAfter"]) for found in certificates]
+
+
+def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
+    context = ssl.SSLContext(protocol)
+    context.check_hostname = False  # `admits` checks the name, as between members.
+    context.verify_mode = ssl.CERT_REQUIRED
+    try:
+        context.load_verify_locations(cadata=_ascii(pair.ca))
+    except (ssl.SSLError, ValueError) as error:
+        raise TlsError(
+            f"HAD_TLS_CA: it holds no certificate ({_words(error)}); install that of the authority"
+            " that signed the members'"
+        ) from None
+    with os.fdopen(os.memfd_create("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
+        both.write(pair.cert + b"\n" + pair.key)
+        both.flush()
+        try:
+            context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=lambda: b"")
+        except ssl.SSLError as error:
+            raise TlsError(
+                f"HAD_TLS_CERT, HAD_TLS_KEY: they cannot be used together ({_words(error)});"
+                " install a certificate and the key that it was requested with, unencrypted"
+            ) from None
+    return context
+
+
+def _ascii(pem: bytes) -> str:
+    """Drop other characters: comments between certificates may hold anything."""
+    return pem.decode("ascii", "ignore")
+
+
+def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> dict[str, Any]:
+    """Return the certificate that the client is shown. Raises ssl.SSLError."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = [
+        client.wrap_bio(to_client, to_server),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    ]
+    for _ in range(3):  # TLS 1.3: the server gets the client's certificate in the third flight.
+        for end in ends:
+            try:
+                end.do_handshake()
+            except ssl.SSLWantReadError:
+                continue
+    return ends[0].getpeercert() or {}
+
+
+def _words(error: Exception) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        if error.verify_code in {NOT_YET, _ENDED}:
+            clock = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
+            return f"{error.verify_message}; this machine's clock says {clock}"
+        return error.verify_message
+    if isinstance(error, ssl.SSLError) and error.reason == "NO_SHARED_CIPHER":
+        return f"no cipher for this kind of key: {KEYS}"
+    if isinstance(error, ssl.SSLError) and error.reason:
+        return error.reason.lower().replace("_", " ")
+    return str(error)

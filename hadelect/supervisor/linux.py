@@ -1,4 +1,5 @@
-"""System calls that Python 3.11 lacks, processes as /proc shows them, and the event loop.
+"""What hadelect needs of Linux: system calls that Python 3.11 lacks, processes as /proc shows
+them, an event loop, and sd_notify.
 
 Errors are raised as OSError with the name of the call. All instants are whole milliseconds of
 CLOCK_BOOTTIME: it goes on while the machine is suspended, and so must a deadline.
@@ -12,11 +13,12 @@ import heapq
 import os
 import select
 import signal
+import socket
 import time
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
 CLONE_NEWNS = 0x00020000
 CLONE_NEWUSER = 0x10000000
@@ -356,3 +358,62 @@ class EventLoop:
 
 def _do_nothing(_number: int, _frame: object) -> None:
     """The loop is woken by the wake-up descriptor, and calls the handler between two events."""
+
+
+# --- Tells systemd our state (sd_notify(3)): a datagram of NAME=value lines ---
+#
+# READY and WATCHDOG come from the event loop of the daemon itself: then a daemon that hangs is
+# noticed. While there is no daemon, WATCHDOG comes from the supervisor, which starts the next one.
+
+
+PATIENCE_US = 30_000_000  # Longer than the longest pause between two runs of the daemon (10 s).
+
+
+class Notifier:
+    """Does nothing without NOTIFY_SOCKET."""
+
+    def __init__(self, environ: Mapping[str, str]) -> None:
+        address = environ.get("NOTIFY_SOCKET", "")
+        self._address = "\0" + address[1:] if address.startswith("@") else address
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) if address else None
+        if self._socket:
+            self._socket.setblocking(False)
+        micros = environ.get("WATCHDOG_USEC", "")
+        asked = micros.isdigit() and int(micros) > 0 and self._socket is not None
+        self.watchdog_seconds: float | None = int(micros) / 2_000_000 if asked else None
+
+    def ready(self, status: str) -> None:
+        self._say(f"READY=1\nSTATUS={status}")
+
+    def reloading(self) -> None:
+        """`ready` must follow: with Type=notify-reload systemd waits for both."""
+        now = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
+        self._say(f"RELOADING=1\nMONOTONIC_USEC={now}")
+
+    def status(self, text: str) -> None:
+        self._say(f"STATUS={text}")
+
+    def watchdog(self) -> None:
+        """Must be called every `watchdog_seconds`, which is half of what systemd allows."""
+        self._say("WATCHDOG=1")
+
+    def still_busy(self) -> None:
+        """Start or stop take longer than TimeoutStartSec= or TimeoutStopSec= allow. Without another
+        such message within PATIENCE_US systemd ends us.
+        """
+        self._say(f"EXTEND_TIMEOUT_USEC={PATIENCE_US}")
+
+    def stopping(self) -> None:
+        self._say("STOPPING=1")
+
+    def close(self) -> None:
+        if self._socket:
+            self._socket.close()
+
+    def _say(self, lines: str) -> None:
+        if self._socket is None:
+            return
+        try:
+            self._socket.sendto(lines.encode(), self._address)
+        except OSError:
+            return  # systemd is gone or its queue is full. The next message will reach it.

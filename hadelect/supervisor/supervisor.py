@@ -33,6 +33,7 @@ from hadelect.supervisor.death_notice import NoticeSender
 from hadelect.supervisor.linux import (
     GONE,
     EventLoop,
+    Notifier,
     adopt_orphans,
     boottime_ms,
     describe_exit,
@@ -41,7 +42,6 @@ from hadelect.supervisor.linux import (
 )
 from hadelect.supervisor.packets import Body, JunkError, Packet
 from hadelect.supervisor.spec import ConfigurationError
-from hadelect.supervisor.systemd import Notifier
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -1,11 +1,11 @@
 """The result of the demo, from given journals."""
 
-from hadelect.demo.journal import judge
-from hadelect.demo.report import (
+from hadelect.demo.journal import (
     MS,
     Blow,
     Failover,
     Summary,
+    judge,
     milliseconds,
     released_by,
     take_over,

@@ -25,7 +25,7 @@ from hadelect.replication.daemon import LOCK, Daemon, MemberDeps, options_of, pr
 from hadelect.replication.driver import Worker
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.store import Options, Store
-from hadelect.supervisor.systemd import Notifier
+from hadelect.supervisor.linux import Notifier
 from tests.replication import small_policy
 from tests.runtime.members import addresses, config_of, until
 

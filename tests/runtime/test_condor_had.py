@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.runtime.condor_had import RUNS_THERE, answers
+from hadelect.runtime.foreign import CONDOR_HAD_RUNS, is_condor_daemon_at
 from tests.certificates import certify
 from tests.ports import free_ports
 from tests.runtime.members import Running, addresses, config_of, taken, until
@@ -45,11 +45,11 @@ async def condor_had(port: int) -> AsyncIterator[None]:
 async def test_who_answers() -> None:
     """A daemon of HTCondor's, and neither a silent port nor one that nobody serves."""
     (port,) = free_ports(1)
-    assert not await answers("127.0.0.1", port, 30)
+    assert not await is_condor_daemon_at("127.0.0.1", port, 30)
     async with condor_had(port):
-        assert await answers("127.0.0.1", port, 30)
+        assert await is_condor_daemon_at("127.0.0.1", port, 30)
     with taken(socket.SOCK_STREAM) as silent:
-        assert not await answers("127.0.0.1", silent, 0.05)
+        assert not await is_condor_daemon_at("127.0.0.1", silent, 0.05)
 
 
 @pytest.mark.parametrize("with_tls", [False, True])
@@ -70,11 +70,11 @@ async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: b
 
     async with condor_had(members[1].port):
         await running.start()
-        await until(lambda: told() == [f"{other.name} is not connected: {RUNS_THERE}"])
+        await until(lambda: told() == [f"{other.name} is not connected: {CONDOR_HAD_RUNS}"])
         await until(lambda: running.member.driver.state.leading)
-        beside = f"this member leads beside {other.name}: {RUNS_THERE}"
+        beside = f"this member leads beside {other.name}: {CONDOR_HAD_RUNS}"
         await until(lambda: f"warning: {beside}" in log.read_text())
-        assert f"warning: {other.name} is not connected: {RUNS_THERE}" in log.read_text()
+        assert f"warning: {other.name} is not connected: {CONDOR_HAD_RUNS}" in log.read_text()
         assert "HAD_TLS_CERT" not in log.read_text()
-    await until(lambda: RUNS_THERE not in "".join(told()))
+    await until(lambda: CONDOR_HAD_RUNS not in "".join(told()))
     await running.vanish()

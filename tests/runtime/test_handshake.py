@@ -14,7 +14,7 @@ from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime.control import OPERATE
 from hadelect.runtime.fields import ProtocolError
-from hadelect.runtime.handshake import (
+from hadelect.runtime.session import (
     AT_ONCE,
     OF_ONE_ADDRESS,
     Handshake,

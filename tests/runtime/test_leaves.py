@@ -29,7 +29,7 @@ from hadelect.runtime.event_log import EventLog, EventReaders
 from hadelect.runtime.history import History
 from hadelect.runtime.log import QUEUED, Log, opened
 from hadelect.runtime.metrics import Metrics
-from hadelect.supervisor.systemd import Notifier
+from hadelect.supervisor.linux import Notifier
 from tests.processes import until
 
 A, B, C = Name("cm1:1"), Name("cm2:1"), Name("cm3:1")

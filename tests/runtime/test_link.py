@@ -8,9 +8,8 @@ import pytest
 
 from hadelect.core.messages import Alive, AliveAck, Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Term
-from hadelect.runtime.handshake import HandshakeRefused
 from hadelect.runtime.peers import Link
-from hadelect.runtime.session import Session
+from hadelect.runtime.session import HandshakeRefused, Session
 from tests.core.member import standing
 
 ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", standing(hears=()))

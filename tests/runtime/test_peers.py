@@ -20,8 +20,8 @@ from hadelect.runtime import peers, transport
 from hadelect.runtime.log import RateLimited
 from hadelect.runtime.metrics import Metrics
 from hadelect.runtime.peers import CONNECT, Link, LocalMember, Peers
-from hadelect.runtime.resolver import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.session import LIMIT
+from hadelect.runtime.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.wire import Wire
 from tests.core.member import standing
 from tests.runtime.members import addresses, until
@@ -167,7 +167,7 @@ async def test_an_end_that_comes_with_a_hurry_is_an_end() -> None:
     """
     members = addresses(2)
     link = Link(Name(members[1].name), End(members[0], identity_of(members), members[1:]))
-    napping = asyncio.create_task(link.nap(60))
+    napping = asyncio.create_task(link.sleep(60))
     await asyncio.sleep(0)  # It naps.
     link.hurry.set()
     napping.cancel()

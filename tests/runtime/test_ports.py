@@ -11,8 +11,8 @@ from hadelect.core.events import DeathNotice, Event, Received
 from hadelect.core.messages import DeathProof, Probe, ProbeReply
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Rules, Term
 from hadelect.runtime.metrics import Metrics
-from hadelect.runtime.ports import DatagramDeps, Datagrams, Place, udp_socket
-from hadelect.runtime.resolver import AddressBook, Resolver
+from hadelect.runtime.ports import Datagrams, Place, udp_socket
+from hadelect.runtime.transport import AddressBook, Resolver
 from hadelect.supervisor import death_notice
 from tests.ports import free_ports
 from tests.runtime.members import until
@@ -27,7 +27,7 @@ class End:
         self.book = AddressBook((peer,), Resolver(), lambda: None)
         self.port = port
         rules = Rules(me, identity)
-        self.datagrams = Datagrams(DatagramDeps(rules, self.book, self, self.metrics))
+        self.datagrams = Datagrams(rules, self.book, self, self.metrics)
 
     def hear(self, event: Event) -> None:
         self.heard.append(event)

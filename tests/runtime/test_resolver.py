@@ -7,8 +7,8 @@ import pytest
 
 from hadelect.config.model import Address
 from hadelect.core.vocabulary import Name
-from hadelect.runtime import resolver as resolver_module
-from hadelect.runtime.resolver import AddressBook, Endpoint, Resolver, Unresolvable
+from hadelect.runtime import transport as resolver_module
+from hadelect.runtime.transport import AddressBook, Endpoint, Resolver, Unresolvable
 from tests.runtime.members import until
 
 CM1 = Address("cm1:51450", "cm1", 51450)

@@ -12,14 +12,13 @@ from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Term
 from hadelect.runtime import ports, store
-from hadelect.runtime.arguments import Arguments, UsageError, parse
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.membership import reset, whose
 from hadelect.runtime.ports import ANY, Place, PortError, place_of
-from hadelect.runtime.startup_checks import Prepared, prepare
+from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
 from hadelect.runtime.store import LastWrite
 from hadelect.supervisor import double_slot_file
-from hadelect.supervisor.systemd import Notifier
+from hadelect.supervisor.linux import Notifier
 from tests.runtime.members import addresses, config_of, taken
 
 

@@ -175,7 +175,7 @@ async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
         await led(pool)
 
         async def last() -> dict[str, Any]:
-            standby.member._past._read_at = float("-inf")
+            standby.member._pool_history._read_at = float("-inf")
             return json.loads((await get(standby, "/timeline.json"))[1])
 
         found = await last()

@@ -17,12 +17,11 @@ from hadelect.core.frozen import replace
 from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.replication import daemon
-from hadelect.runtime import reload, tls_check, transport
-from hadelect.runtime.handshake import admits
-from hadelect.runtime.resolver import Endpoint
+from hadelect.runtime import reload, transport
 from hadelect.runtime.session import reason
 from hadelect.runtime.startup_checks import prepare
-from hadelect.runtime.tls import DAY, NEVER, credentials, expiry_warning, read, watch_expiry
+from hadelect.runtime.tls import DAY, NEVER, admits, credentials, expiry_warning, read, watch_expiry
+from hadelect.runtime.transport import Endpoint
 from tests.certificates import authority, certify
 from tests.configs import replicating
 from tests.runtime.members import Running, addresses, config_of, led, pool_of, until
@@ -237,7 +236,9 @@ def test_a_machine_too_busy_to_try_it_is_no_refusal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It goes on, and says how to try it again."""
-    monkeypatch.setattr(tls_check, "PATIENCE_SECONDS", -1)  # Over, however quick the answer is.
+    monkeypatch.setattr(
+        "hadelect.runtime.tls.PATIENCE_SECONDS", -1
+    )  # Over, however quick the answer is.
     tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
     assert tls is not None
     (said,) = tls.warnings

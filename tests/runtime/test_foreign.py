@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.supervisor.foreign import find_foreign
+from hadelect.runtime.foreign import find_foreign
 from tests.supervisor.harness import until
 
 Start = Callable[..., int]

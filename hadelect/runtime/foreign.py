@@ -1,0 +1,193 @@
+"""Finds schedulers that hadelect does not control: the controllee's program, run here by hand or
+by its own service, and condor_had at a peer's address.
+
+1. Only processes of our own PID namespace count: those of a container are not ours to judge.
+2. What hadelect has started is never foreign: it has our variables, or is below our supervisor, or
+   is in a cgroup of ours. This includes other members on this machine, and leftovers.
+3. A program that runs all kinds of things (a shell, Python, `sleep`) counts only with the same
+   arguments. A script counts by its own path.
+"""
+
+import asyncio
+import os
+import re
+import shutil
+import struct
+from collections.abc import Callable, Iterable, Sequence
+
+from hadelect.core.state import State
+from hadelect.core.vocabulary import Name
+from hadelect.runtime.clock import boottime_ms
+from hadelect.runtime.driver import Observer
+from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.supervisor.linux import start_time
+
+GENERAL = re.compile(
+    r"(python|perl|ruby|node|java|php|lua|tclsh)[\d.]*"
+    r"|(ba|da|a|z|k|mk)?sh|busybox|coreutils|env|sleep|tail|cat|true|yes|sudo|timeout|nice|setpriv"
+)
+
+
+def find_foreign(argv: Sequence[str], supervisor: int) -> tuple[int, int]:
+    """The oldest foreign process that runs this program: when it started (in ticks since boot) and
+    its pid; (0, 0) if there is none. `supervisor`: the pid of our own one.
+    """
+    if not argv:
+        return 0, 0
+    program = Program(argv)
+    found = [
+        (start_time(int(name)), int(name))
+        for name in os.listdir("/proc")
+        if name.isdecimal() and program.runs_in(name) and not is_ours(name, supervisor)
+    ]
+    return min((one for one in found if one[0]), default=(0, 0))
+
+
+class Program:
+    """Recognises processes that run the controllee's program."""
+
+    def __init__(self, argv: Sequence[str]) -> None:
+        self._words = [os.fsencode(word) for word in argv]
+        path = os.path.realpath(argv[0])
+        self._script = {self._words[0], os.fsencode(path)}
+        self._interpreter = interpreter_of(path)
+        self._file = self._interpreter or path
+        self._is_general = GENERAL.fullmatch(os.path.basename(path)) is not None
+
+    def runs_in(self, pid: str) -> bool:
+        try:
+            if os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)") != self._file:
+                return False
+            if not (self._interpreter or self._is_general):
+                return True
+            words = _read(pid, "cmdline").split(b"\0")[:-1]
+        except OSError:  # It has ended, is a kernel thread, or we may not see it.
+            return False
+        if self._interpreter:  # The kernel puts it, and perhaps one option, before the script.
+            return not self._script.isdisjoint(words[1:3])
+        return words[1:] == self._words[1:]
+
+
+def interpreter_of(path: str) -> str:
+    """The program that runs this script; "" if it is none."""
+    try:
+        with open(path, "rb") as file:
+            first = os.fsdecode(file.read(256).partition(b"\n")[0])
+    except OSError:
+        return ""
+    if not first.startswith("#!"):
+        return ""
+    words = [word for word in first[2:].split() if not word.startswith("-")]
+    if words and os.path.basename(words[0]) == "env":
+        words = [shutil.which(word) or "" for word in words[1:2]]
+    return os.path.realpath(words[0]) if words else ""
+
+
+def is_ours(pid: str, supervisor: int) -> bool:
+    """Whether hadelect has started it, here or in a container; also if it has just ended."""
+    try:
+        if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
+            return True
+        marked = b"\0HADELECT_MEMBER=" in b"\0" + _read(pid, "environ")
+        return marked or b"/hadelect-" in _read(pid, "cgroup") or _is_below(int(pid), supervisor)
+    except OSError:
+        return True
+
+
+def _is_below(pid: int, ancestor: int) -> bool:
+    while pid > 1:
+        if pid == ancestor:
+            return True
+        pid = int(_read(str(pid), "stat").rpartition(b")")[2].split()[1])
+    return False
+
+
+def _read(pid: str, name: str) -> bytes:
+    with open(f"/proc/{pid}/{name}", "rb") as file:
+        return file.read()
+
+
+# --- Looking for it again and again ---
+#
+# 1. It counts if two looks have seen it: `slurmctld -V` is over by then.
+# 2. The looks are in a thread that nobody waits for: /proc may hang.
+
+LOOK_MS = 5_000
+CONFIRM_MS = 1_000  # After something has changed.
+
+
+class ForeignWatch:
+    """Must be created inside a running loop."""
+
+    def __init__(self, argv: Callable[[], tuple[str, ...]], tell: Callable[[int], None]) -> None:
+        """`argv()`: the controllee's; empty if we start no program. `tell(pid)` is called after a
+        change; 0 = there is none any more.
+        """
+        self._argv = argv
+        self._tell = tell
+        self._seen = self._told = (0, 0)
+        self._due = 0
+        self._looks = False
+
+    def look(self) -> None:
+        """Call this every second or so: it looks when it is time."""
+        if self._looks or boottime_ms() < self._due:
+            return
+        self._looks = True
+        argv, supervisor = self._argv(), os.getppid()
+        look = in_a_daemon_thread("foreign", lambda: find_foreign(argv, supervisor))
+        look.add_done_callback(self._on_looked)
+
+    def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
+        self._looks = False
+        if look.cancelled() or look.exception():  # No thread, or no descriptor: try again.
+            self._due = boottime_ms() + LOOK_MS
+            return
+        seen, before = look.result(), self._seen
+        self._seen = seen
+        self._due = boottime_ms() + (LOOK_MS if seen == before else CONFIRM_MS)
+        if seen == before != self._told:
+            self._told = seen
+            self._tell(seen[1])
+
+
+# --- HTCondor's own HAD at a member's address ---
+#
+# It elects a leader of its own, whose scheduler may run beside ours: log and status must say so.
+
+CONDOR_HAD_RUNS = (
+    "condor_had runs there and may start a second scheduler;"
+    " take HAD out of its DAEMON_LIST and run condor_reconfig there"
+)
+# HTCondor's DC_QUERY_INSTANCE, which each of its daemons answers to everybody. A packet begins with
+# one byte (1 = the last packet of a message) and the length of the rest.
+QUESTION = struct.pack(">BIq", 1, 8, 60045)
+ANSWER = struct.pack(">BI", 1, 16)  # Then 16 hexadecimal digits.
+
+
+async def is_condor_daemon_at(ip: str, port: int, seconds: float) -> bool:
+    """Whether a daemon of HTCondor answers there within `seconds`."""
+    writer = None
+    try:
+        async with asyncio.timeout(seconds):
+            reader, writer = await asyncio.open_connection(ip, port)
+            writer.write(QUESTION)
+            return await reader.readexactly(len(ANSWER)) == ANSWER
+    except (OSError, EOFError):  # TimeoutError is an OSError.
+        return False
+    finally:
+        if writer is not None:
+            writer.transport.abort()
+
+
+class LeadsBeside(Observer):
+    """Warns when this member begins to lead while condor_had runs at a peer's address."""
+
+    def __init__(self, found: Callable[[], Iterable[Name]], warn: Callable[[str], None]) -> None:
+        self._found = found
+        self._warn = warn
+
+    def stepped(self, old: State, new: State) -> None:
+        if old.leading is None and new.leading is not None:
+            for name in self._found():
+                self._warn(f"this member leads beside {name}: {CONDOR_HAD_RUNS}")
