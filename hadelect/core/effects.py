@@ -58,6 +58,10 @@ class Record:
     config: PoolConfig | None = None  # The agreed configuration; None = that of the file.
     file_lease_ms: Millis = Millis(0)  # In this member's file when it was last read.
     drained_because: str = ""  # The operator's reason, and who it was.
+    # A hold with a time limit, on the clock of this boot. The holder needs no acks until then; any
+    # other member does not stand until then.
+    held_until: Millis = Millis(0)
+    hold_expired: bool = False  # This member has waited that long: the hold binds it no more.
 
 
 @dataclass(frozen=True, slots=True)

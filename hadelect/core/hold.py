@@ -3,12 +3,15 @@
 `hadelect pause` is for work on the scheduler or the network, `hadelect disable` for a time without
 high availability.
 
-1. A hold is a part of the agreed configuration (pool_config.py): while it is in force, only the
-   holder's vote counts. So it begins and ends like any change of the voters' list: while one hold
-   goes and the next comes, a majority of both lists must agree, and there are never two leaders.
-2. The holder leads whatever the network does, after a restart or a reboot, too.
-3. It never resigns because its scheduler fails. Paused, it does not restart it either.
-4. Only the holder ends its hold. If its machine is gone for good, an operator vouches for that.
+1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have it
+   on disk. A member that knows of it does not stand, and refuses candidates that do not know of it.
+2. Without a time limit, only the holder's vote counts. So the hold begins and ends like any change
+   of the voters' list, and the holder leads whatever the network does, after a restart, too.
+3. With a time limit, the hold is one long lease. The holder needs no acks for that time, counted
+   from before it told anybody. The others wait a fifth longer, counted from when they heard of it.
+   After a reboot they wait anew, and the holder needs acks. Every election needs the usual votes.
+4. The holder never resigns because its scheduler fails. Paused, it does not restart it either.
+5. Only the holder ends its hold early. If its machine is gone for good, an operator vouches for it.
 """
 
 from hadelect.core.effects import Answer, Emit, Persist, Send
@@ -16,7 +19,7 @@ from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
 from hadelect.core.messages import OffersConfig
 from hadelect.core.pool_config import change_under_way, upgrades_first, with_record_config
-from hadelect.core.queries import is_idle, next_own_term, reaches
+from hadelect.core.queries import is_idle, leader_lives, next_own_term, reached, reaches
 from hadelect.core.state import ConfigChange, Decision, State
 from hadelect.core.text import end_of, held
 from hadelect.core.vocabulary import (
@@ -37,7 +40,7 @@ def on_hold(rules: Rules, state: State, asked: HoldPool) -> Decision:
     leading, config = state.leading, state.record.config
     if refusal or leading is None or config is None:
         return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
-    settings = replace(config.now, hold=asked.hold)
+    settings = replace(config.now, hold=asked.hold and replace(asked.hold, asked_at=state.now))
     change = ConfigChange(settings, asked.because, asked.id)
     words = held(asked.hold) if asked.hold else "others may lead again"
     told = Emit(state.role, state.term, f"{words}: {asked.because}")
@@ -58,7 +61,31 @@ def refusal_to_hold(rules: Rules, state: State, wanted: Hold | None) -> str:
         return "the pool is neither paused nor disabled"
     if wanted is None and state.fitness.foreign and is_idle(state):
         return f"{state.fitness.foreign}: end it first, or two would run"
+    there = (rules.me, *reached(rules, state, state.now))
+    if wanted and (silent := " ".join([name for name in rules.electors if name not in there])):
+        remedy = "mount it" if rules.uses_lock else "start it, or `hadelect member remove` it"
+        return f"all voters must know of it, and {silent} does not answer: {remedy}"
     return upgrades_first(state.peers)
+
+
+def tick(rules: Rules, state: State) -> Decision:
+    """The time of another member's hold is over, and that member is not there to end it."""
+    hold, record = rules.hold, state.record
+    if hold is None or not 0 < record.held_until <= state.now or leader_lives(state, state.now):
+        return Decision(state)
+    state = state.with_record(replace(record, hold_expired=True))
+    said = f"the pause is over and {hold.holder} does not lead: others may lead again"
+    told = Emit(state.role, state.term, said, warning=True)
+    return Decision(state, (Persist(state.record), told))
+
+
+def end_expired(state: State) -> State:
+    """A leader that has waited out a hold takes it out of the agreed configuration."""
+    leading, config = state.leading, state.record.config
+    if leading is None or leading.change or config is None or config.now.hold is None:
+        return state
+    change = ConfigChange(free(config.now), "the time of the pause is over")
+    return replace(state, leading=replace(leading, change=change))
 
 
 def end_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> Decision:
@@ -82,9 +109,7 @@ def free(settings: PoolSettings) -> PoolSettings:
 
 
 def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
-    config = state.record.config
-    # While a hold ends, its holder's vote still counts.
-    hold = rules.hold or (config.before.hold if config and config.before else None)
+    hold = rules.hold
     if hold is None:
         return "the pool is neither paused nor disabled"
     if asked.lost != hold.holder or rules.holds:

@@ -64,8 +64,6 @@ def become_leader(rules: Rules, state: State, candidacy: Candidacy) -> Decision:
         safe=tuple((name, due) for name in voters),
         longest_ms=candidacy.lease_ms,
         longest_until=until,
-        beat_ms=rules.heartbeat_ms,
-        margin_ms=rules.margin_ms,
         deadline=due,
     )
     led = replace(
@@ -102,9 +100,15 @@ def say_alive(rules: Rules, state: State) -> Decision:
     word = alive(rules, state, leading)
     state = replace(state, leading=with_next_heartbeat(rules, leading, state.now))
     said = Decision(state, tuple(Send(peer, word) for peer in rules.peers))
-    if not rules.counts_votes or rules.is_alone:
-        return said.then(lambda s: with_own_word(rules, s))
-    return said
+    if needs_acks(rules, state):
+        return said
+    return said.then(lambda s: with_own_word(rules, s))
+
+
+def needs_acks(rules: Rules, state: State) -> bool:
+    """Whether another member could be elected within a lease from now, unless voters promise."""
+    others_wait = rules.holds and state.now + rules.lease_ms <= state.record.held_until
+    return rules.counts_votes and not rules.is_alone and not others_wait
 
 
 def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
@@ -135,7 +139,7 @@ def on_alive_ack(rules: Rules, state: State, sender: Name, ack: AliveAck) -> Dec
         return Decision(state)
     if ack.term != state.term and rules.counts_votes:
         return Decision(state)  # Late, from an earlier leadership of ours: that promise is over.
-    state = replace(state, leading=with_ack(rules, leading, sender, ack, state.now))
+    state = replace(state, leading=with_ack(rules, leading, sender, ack))
     if not rules.counts_votes:
         return raise_term_if_behind(rules, state, standing)
     return with_majority(rules, state)
@@ -212,7 +216,8 @@ def raise_term_if_behind(rules: Rules, state: State, standing: PeerState) -> Dec
     Mode lock: so does a leader that needed no votes, because it holds the pool. Else it could not
     take the lock, which it needs when the hold ends.
     """
-    if rules.counts_votes and not (rules.uses_lock and rules.holds):
+    needed_no_lock = rules.uses_lock and (rules.me,) in rules.electorates
+    if rules.counts_votes and not needed_no_lock:
         return Decision(state)
     if standing.known_term <= own_term(state) or not credible(state, standing.known_term):
         return Decision(state)

@@ -6,11 +6,10 @@ the init of the scheduler enforces the deadline.
 """
 
 import hashlib
-from collections.abc import Callable
 
 from hadelect.core.effects import Extend, Persist, Send
 from hadelect.core.frozen import replace
-from hadelect.core.messages import AliveAck, DeathProof, Vote, VoteRequest
+from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
 from hadelect.core.queries import (
     active_promise,
     blocking_misfits,
@@ -206,55 +205,40 @@ def grant(state: State, sender: Name, asked: VoteRequest) -> Decision:
     return Decision(voted, (Persist(voted.record, then=(vote,)),))
 
 
-def promise_to_leader(
-    state: State,
-    leadership: Leadership,
-    lease_ms: Millis,
-    secret_hash: str,
-    ack: Callable[[Millis], Send],
-) -> Decision:
-    """Ack an Alive and renew the promise. The first ack of a leadership waits for the disk.
-
-    `ack` builds the ack of a lease. Until a longer lease is on disk, the earlier one counts.
-    """
-    until = promise_end(state, leadership.leader, lease_ms)
-    longest = longest_owed(state, lease_ms)
-    life = state.peer(leadership.leader).life
-    promised = replace(state, promise=Promise(leadership.term, leadership.leader, until, life))
+def promise_to_leader(state: State, leader: Name, alive: Alive, ack: Send) -> Decision:
+    """Ack an Alive and renew the promise. The ack leaves once the disk knows leader and lease."""
+    until = promise_end(state, leader, alive.lease_ms)
+    longest = longest_owed(state, alive.lease_ms)
+    life = state.peer(leader).life
+    promised = replace(state, promise=Promise(alive.term, leader, until, life))
     record = state.record
-    written = (record.promised_term, record.promised_to) == (leadership.term, leadership.leader)
-    counts = min(lease_ms, durable_lease(state))
-    # Send no ack that counts while the disk is still writing it: this only costs the leader time.
-    at_once = (ack(counts),) if written and counts and state.durable >= state.promise_serial else ()
+    written = (record.promised_term, record.promised_to) == (alive.term, leader)
+    written = written and alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))
+    at_once = (ack,) if written and state.durable >= state.promise_serial else ()
     if written and longest == record.longest_lease_ms and not record.forgetful:
         return Decision(promised, at_once)
     record = replace(
         record,
-        led=Term(max(record.led, leadership.term)),
-        promised_term=leadership.term,
-        promised_to=leadership.leader,
+        led=Term(max(record.led, alive.term)),
+        promised_term=alive.term,
+        promised_to=leader,
         promised_life=life,
-        promised_hash=secret_hash,
+        promised_hash=alive.secret_hash,
         longest_lease_ms=longest,
         forgetful=False,
     )
-    shorter = durable_lease(state)
     promised = replace(promised.with_record(record), forgetful=False)
-    serial = promised.record.serial
-    if written:
-        promised = replace(promised, lease_serial=serial, shorter_ms=shorter)
-    else:
-        promised = replace(promised, promise_serial=serial)
-    return Decision(promised, (*at_once, Persist(promised.record, then=(ack(lease_ms),))))
+    if not written:
+        promised = replace(promised, promise_serial=promised.record.serial)
+    return Decision(promised, (*at_once, Persist(promised.record, then=(ack,))))
 
 
-def durable_lease(state: State) -> Millis:
-    """The longest promised lease that is surely on disk. While a write is pending, a crash may
-    leave the old or the new record there.
+def agreed_lease(state: State) -> int:
+    """The lease of the agreed configuration once that is on disk, else 0. A leader uses a new lease
+    only when a majority has it there, so its acks wait for no disk.
     """
-    known = state.durable >= state.lease_serial
-    longest = state.record.longest_lease_ms
-    return longest if known else min(longest, state.shorter_ms)
+    config = state.record.config
+    return config.now.lease_ms if config and state.durable >= state.config_serial else 0
 
 
 # --- The leader's authority: how long it may act, and when its process tree must die ---
@@ -264,17 +248,13 @@ def durable_lease(state: State) -> Millis:
 # 2. Voters keep their longest promise to a leader, so authority never becomes shorter.
 # 3. SIGKILL is due a margin before authority ends; each promise has the margin of its own lease.
 #    The deadline only moves later: a wider margin or shorter lease never puts it into the past.
-# 4. A longer heartbeat interval and a wider margin begin only when authority lasts long enough for
-#    both. Voters whose disk takes no writes promise the old, shorter lease until it does.
 
 
-def with_ack(
-    rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck, now: Millis
-) -> LeaderState:
+def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
     """Record until when this voter is bound, on our clock. Count at most the announced lease."""
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)
-    due = Millis(until - margin_of(rules, leading, lease_ms, until, now))
+    due = Millis(until - claimed_margin(rules, lease_ms))
     acked, safe = (
         latest(rules, leading.acked, sender, until),
         latest(rules, leading.safe, sender, due),
@@ -291,20 +271,8 @@ def latest(
     return tuple((name, instants[name]) for name in rules.peers if name in instants)
 
 
-def margin_of(
-    rules: Rules, leading: LeaderState, lease_ms: Millis, until: Millis, now: Millis
-) -> Millis:
-    """The time from SIGKILL to the end of the authority that this lease gives."""
-    if lease_ms > rules.lease_ms:  # Promised before a reload; our margin fits the new lease.
-        return claimed_margin(rules, lease_ms)
-    margin = rules.margin_ms
-    if not lease_fits_margin(rules, until, now):
-        margin = min(margin, leading.margin_ms)
-    return margin
-
-
 def claimed_margin(rules: Rules, lease_ms: Millis) -> Millis:
-    """The margin for the lease of a vote request; a reload may have shortened our lease since."""
+    """The margin for a lease that we asked for; the pool may have a shorter one by now."""
     return Millis(max(rules.margin_ms, lease_ms // 6 if lease_ms > rules.lease_ms else 0))
 
 
@@ -329,28 +297,24 @@ def with_majority(rules: Rules, state: State) -> Decision:
     leading = state.leading
     assert leading is not None
     return with_authority(
-        rules, state, majority_until(rules, leading.acked), majority_until(rules, leading.safe)
+        state, majority_until(rules, leading.acked), majority_until(rules, leading.safe)
     )
 
 
 def with_own_word(rules: Rules, state: State) -> Decision:
-    """Mode none, or a pool of one: sending an Alive is enough to extend authority."""
-    leading = state.leading
-    assert leading is not None
+    """Mode none, a pool of one, or a hold: sending an Alive is enough to extend authority."""
     until = Millis(state.now + rules.lease_ms)
-    due = Millis(until - margin_of(rules, leading, rules.lease_ms, until, state.now))
-    return with_authority(rules, state, until, due)
+    return with_authority(state, until, Millis(until - rules.margin_ms))
 
 
-def with_authority(rules: Rules, state: State, until: Millis, due: Millis) -> Decision:
+def with_authority(state: State, until: Millis, due: Millis) -> Decision:
     """Extend authority to `until` and the tree's deadline to `due`; neither moves back."""
     leading = state.leading
     assert leading is not None
     until = max(until, leading.authority_until)
-    margin = rules.margin_ms if lease_fits_margin(rules, until, state.now) else leading.margin_ms
     deadline = max(leading.deadline, due)
     later = deadline > leading.deadline
-    leading = replace(leading, authority_until=until, deadline=deadline, margin_ms=margin)
+    leading = replace(leading, authority_until=until, deadline=deadline)
     state = replace(state, leading=leading)
     # Before its first start the supervisor does not know of this leadership.
     extends = later and leading.started
@@ -359,15 +323,8 @@ def with_authority(rules: Rules, state: State, until: Millis, due: Millis) -> De
 
 def with_next_heartbeat(rules: Rules, leading: LeaderState, now: Millis) -> LeaderState:
     """An Alive is sent now: set when the next one is due."""
-    room = lease_fits_margin(rules, leading.authority_until, now)
-    beat = rules.heartbeat_ms if room else min(rules.heartbeat_ms, leading.beat_ms)
-    leading = replace(leading, beat_ms=beat, alive_due=Millis(now + beat))
+    leading = replace(leading, alive_due=Millis(now + rules.heartbeat_ms))
     if rules.lease_ms < leading.longest_ms and now < leading.longest_until:
         return leading
     until = Millis(now + rules.lease_ms)
     return replace(leading, longest_ms=rules.lease_ms, longest_until=until)
-
-
-def lease_fits_margin(rules: Rules, until: Millis, now: Millis) -> bool:
-    """Whether there is time for the configured margin and two heartbeats."""
-    return until - now >= rules.margin_ms + 2 * rules.heartbeat_ms

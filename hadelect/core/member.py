@@ -124,7 +124,10 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     record = replace(record, file_lease_ms=rules.lease_ms)
     own = rules
     if record.config is not None:
-        rules = pool_config.with_config(rules, record.config)
+        rules = pool_config.with_config(rules, record.config, expired=record.hold_expired)
+        record = replace(record, longest_lease_ms=max(record.longest_lease_ms, rules.lease_ms))
+    if not (same_boot and record.held_until):  # Its clock has begun anew.
+        record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
     if rules.counts_votes and not same_boot:
         record = replace(record, forgetful=True)
@@ -140,6 +143,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     elif rules.holds:  # Others may know that its hold is over.
         listens = min(listens, CALL_MS)
     silence = promise_length(LONGEST_LEASE_MS) if majority else promised
+    needs_nobody = alone or rules.elects_itself
     state = State(
         now=now,
         started_at=now,
@@ -148,7 +152,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         record=record,
         durable=0,
         forgetful=forgetful and max(record.term, record.led) == NO_TERM,
-        mute_until=Millis(now + silence) if mute and not (alone or rules.holds) else LONG_AGO,
+        mute_until=Millis(now + silence) if mute and not needs_nobody else LONG_AGO,
         report_due=now,
         # Wait until members that hear all others are not mute any more: earlier, nobody votes.
         patience_until=Millis(now + listens),
@@ -192,11 +196,11 @@ def step(own: Rules, state: State, event: Event, now: Millis) -> Decision:
         event = replace(event, rules=pool_config.rules_in_force(event.rules, state))
     if type(event) is PeerRefused and heard.state.record.config != state.record.config:
         return heard  # It was refused by the list that we had: it connects again.
-    heard = replace(heard, state=pool_config.with_guests(own, heard.state))
-    rules = pool_config.rules_in_force(own, heard.state)
-    decided = heard.then(lambda s: handle(rules, s, event))
-    decided = decided.then(lambda s: pool_config.go_on(own, s))
-    if hold_of(decided.state) == hold_of(state):
+    ready = pool_config.with_guests(own, heard.state)
+    handled = handle(pool_config.rules_in_force(own, ready), ready, event)
+    settled = pool_config.go_on(own, handled.state)
+    decided = Decision(settled.state, heard.effects + handled.effects + settled.effects)
+    if decided.state.record is state.record or hold_of(decided.state) == hold_of(state):
         return decided
     new = pool_config.rules_in_force(own, decided.state)
     return decided.then(lambda s: controllee.on_hold_changed(new, s))
@@ -204,7 +208,7 @@ def step(own: Rules, state: State, event: Event, now: Millis) -> Decision:
 
 def hold_of(state: State) -> Hold | None:
     config = state.record.config
-    return config.now.hold if config else None
+    return config.hold if config and not state.record.hold_expired else None
 
 
 def handle(rules: Rules, state: State, event: Event) -> Decision:
@@ -517,7 +521,7 @@ def tick_role(rules: Rules, state: State) -> Decision:
 
 def tick_passive(rules: Rules, state: State) -> Decision:
     if rules.never_leads:
-        return Decision(state)
+        return hold.tick(rules, state)
     if leader_lives(state, state.now):
         return ask_for_place(rules, state)
     if state.wanted is None and patience_is_over(rules, state):
@@ -578,6 +582,8 @@ def could_lead(rules: Rules, state: State) -> bool:
 
 
 def tick_leader(rules: Rules, state: State) -> Decision:
+    if state.record.hold_expired:
+        state = hold.end_expired(state)
     restarted = controllee.restart(rules, state).then(commands.tick)
     if state.gate.retry_at is not None:
         restarted = restarted.then(replica_gate.tick)

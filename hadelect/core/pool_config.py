@@ -44,6 +44,7 @@ from hadelect.core.vocabulary import (
     TERM_STRIDE,
     Cause,
     ConfigId,
+    Hold,
     Millis,
     Name,
     PoolConfig,
@@ -67,23 +68,26 @@ def rules_in_force(own: Rules, state: State) -> Rules:
         guests = offer.config.now.voters
     elif state.forgetful or state.leader is None:
         guests = own.voters  # Those in the file may know a newer value, or lead already.
-    return with_config(own, state.record.config, guests)
+    return with_config(own, state.record.config, guests, expired=state.record.hold_expired)
 
 
 # Every event asks for the rules. To hash such values would take longer than to handle the event, so
 # results are known by the identity of what they were made of, which they keep alive.
-_known: dict[tuple[int, int, tuple[Name, ...]], tuple[Rules, PoolConfig | None, Rules]] = {}
+_known: dict[tuple[int, int, tuple[Name, ...], bool], tuple[Rules, PoolConfig | None, Rules]] = {}
 MOST_KNOWN = 256
 
 
-def with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...] = ()) -> Rules:
-    """The rules of a member's file, with what the pool has agreed on."""
-    key = (id(own), id(config), guests)
+def with_config(
+    own: Rules, config: PoolConfig | None, guests: tuple[Name, ...] = (), *, expired: bool = False
+) -> Rules:
+    """The rules of a member's file, with what the pool has agreed on. `expired`: of its hold."""
+    key = (id(own), id(config), guests, expired)
     found = _known.get(key)
     if found is None:
         if len(_known) >= MOST_KNOWN:
             _known.clear()
-        found = _known[key] = (own, config, _with_config(own, config, guests))
+        hold = config.hold if config and not expired else None
+        found = _known[key] = (own, config, replace(_with_config(own, config, guests), hold=hold))
     return found[2]
 
 
@@ -98,15 +102,13 @@ def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]
     old_seats = dict(zip(before.voters, before.seats, strict=True)) if before else {}
     seats = now.seats + tuple([old_seats[name] for name in leaving])
     lists = tuple([electors(own, one) for one in (now, before) if one])
-    changed = replace(
-        own, identity=identity, lists=lists, seats=seats, guests=others, hold=now.hold
-    )
+    changed = replace(own, identity=identity, lists=lists, seats=seats, guests=others)
     return with_lease(changed, now.lease_ms)
 
 
 def electors(own: Rules, settings: PoolSettings) -> tuple[Name, ...]:
     """Whose votes count with these settings."""
-    if settings.hold:
+    if settings.hold and not settings.hold.length_ms:
         return (settings.hold.holder,)
     return (LOCK,) if own.uses_lock else settings.voters
 
@@ -235,16 +237,34 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
 
 def may_have_known_others(rules: Rules, state: State) -> bool:
     """Whether a member that needs nobody may have had others: its disk may be an older one."""
-    return (not rules.peers or rules.holds) and state.record.forgetful
+    return (not rules.peers or rules.elects_itself) and state.record.forgetful
 
 
 def with_record_config(own: Rules, state: State, config: PoolConfig) -> State:
     """Put it into the record, and know the peers that are in it."""
-    state = state.with_record(replace(state.record, config=config))
+    record = with_hold_time(own.me, state.record, config, state.now)
+    state = state.with_record(replace(record, config=config))
     state = replace(state, config_serial=state.record.serial)
     if own.replicates and state.replica is None and own.me in config.now.members:
         state = replace(state, replica=UNKNOWN_YET)  # It was a witness, which has no state.
     return with_peers(own, state)
+
+
+def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
+    """Begin to count the time of a new hold. A holder gives its time back before its hold ends."""
+    hold = config.hold
+    if hold != (record.config.hold if record.config else None):
+        return replace(record, held_until=waits_until(me, hold, now), hold_expired=False)
+    if hold and hold.holder == me and config.now.hold is None:
+        return replace(record, held_until=Millis(0))
+    return record
+
+
+def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
+    """Others wait a fifth longer than the holder counts: two clocks may be slewed apart."""
+    if hold is None or hold.holder == me or not hold.length_ms:
+        return Millis(0)
+    return Millis(now + hold.length_ms * 6 // 5)
 
 
 def with_peers(own: Rules, state: State) -> State:
@@ -516,8 +536,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     leading = state.leading
     assert leading is not None
     new = with_config(own, offer.config)
-    change, new_ones = leading.change, newcomers(own.me, offer.config)
-    if change and not change.force and any(name not in offer.holders for name in new_ones):
+    if leading.change and not leading.change.force and awaited(own, offer):
         return False
     if not new.counts_votes:
         there = reached(rules_in_force(own, state), state, state.now)
@@ -528,10 +547,15 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     return new.is_alone or majority_until(new, leading.acked) >= leading.authority_until
 
 
-def newcomers(me: Name, config: PoolConfig) -> tuple[Name, ...]:
-    """The others that this change adds. The leader may be new itself: elected in the middle."""
-    old = config.before.voters if config.before else config.now.voters
-    return tuple([name for name in config.now.voters if name != me and name not in old])
+def awaited(own: Rules, offer: Offer) -> list[Name]:
+    """The members that lack this offer, and must have it whatever the majority says: those that it
+    adds, and all voters if a hold begins.
+    """
+    now, before = offer.config.now, offer.config.before or offer.config.now
+    needed = [name for name in now.voters if name not in before.voters]
+    if now.hold and not before.hold:
+        needed += electors(own, before)
+    return [name for name in needed if name != own.me and name not in offer.holders]
 
 
 def adopt(own: Rules, state: State, offer: Offer) -> Decision:
@@ -543,7 +567,11 @@ def adopt(own: Rules, state: State, offer: Offer) -> Decision:
     # Else it has yet to begin: an earlier change has ended first.
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
+    hold, was_held = config.hold, state.record.config and state.record.config.hold
     state = with_record_config(own, replace(state, leading=leading), config)
+    if hold and hold.length_ms and not was_held and not awaited(own, offer):
+        until = Millis(hold.asked_at + hold.length_ms)  # All voters have it, and wait longer.
+        state = replace(state, record=replace(state.record, held_until=until))
     effects: tuple[Effect, ...] = (Persist(state.record),)
     if is_done:
         effects += (Emit(state.role, state.term, in_words(config)),)
@@ -568,8 +596,7 @@ def offer_again(own: Rules, state: State, offer: Offer) -> Decision:
 
 def patience_until(rules: Rules, offer: Offer) -> Millis:
     """A new member that has just started is mute for a while: then nobody may count on it."""
-    there = all(name in offer.holders for name in newcomers(rules.me, offer.config))
-    mute = promise_length(LONGEST_LEASE_MS) if there else 0
+    mute = 0 if awaited(rules, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + mute)
 
 
@@ -581,7 +608,7 @@ def withdraw(own: Rules, state: State, offer: Offer, change: ConfigChange) -> De
     rules = rules_in_force(own, state)
     silent = " ".join([name for name in rules.peers if name not in offer.holders])
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
-    if any(name not in offer.holders for name in newcomers(own.me, offer.config)):
+    if awaited(own, offer):
         why += "; has `hadelect had` been started there?"
     answer = (Answer(change.command, ok=False, text=why),) if change.command else ()
     state = replace(state, leading=replace(leading, change=None, offer=None))

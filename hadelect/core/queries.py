@@ -116,7 +116,7 @@ def role_to_tell(state: State) -> Role:
 
 def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
     """The misfits because of which nobody may be elected here. Who holds the pool needs nobody."""
-    if rules.holds:
+    if rules.elects_itself:
         return ()
     stands_ms = rules.refused_ms + rules.lease_ms
     there = tuple(
@@ -281,7 +281,7 @@ def unfit_because(rules: Rules, state: State) -> str:
         return "the supervisor is not ready"
     if state.role is Role.LEADER:
         return ""
-    if rules.uses_lock and not rules.holds and (lost := lock_trouble(rules, state)):
+    if rules.uses_lock and not rules.elects_itself and (lost := lock_trouble(rules, state)):
         return lost
     if state.replica is not None and state.replica.problem:
         return state.replica.problem
@@ -357,7 +357,7 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     while its machine was off. So after a boot, a majority must know nothing newer.
     """
     if rules.counts_votes:
-        if not (rules.paused and rules.holds and state.record.forgetful):
+        if not (rules.paused and rules.elects_itself and state.record.forgetful):
             return ""
         heard = [rules.me, *(peer.name for peer in state.peers if peer.standing)]
         silent = [name for name in rules.electors if name not in heard]

@@ -152,8 +152,6 @@ class LeaderState:
     safe: tuple[tuple[Name, Millis], ...] = ()  # The same, minus the margin of that lease.
     longest_ms: Millis = Millis(0)  # The longest lease that our Alives announced.
     longest_until: Millis = LONG_AGO  # Until when we may count on `longest_ms`.
-    beat_ms: Millis = Millis(0)  # The present interval between two Alives.
-    margin_ms: Millis = Millis(0)  # The present time from SIGKILL to the end of authority.
     deadline: Millis = LONG_AGO  # When SIGKILL for the process tree is due.
     started: bool = False  # The supervisor was told to start the controllee.
     lacked: bool = False  # The last start found no state, and none has run since.
@@ -251,9 +249,6 @@ class State:
     promise: Promise | None = None
     # The record that names the promise's holder. No ack leaves before this record is on disk.
     promise_serial: int = 0
-    # The record with the longest promised lease. Until it is on disk, acks count for `shorter_ms`.
-    lease_serial: int = 0
-    shorter_ms: Millis = Millis(0)
     config_serial: int = 0  # The record that has our agreed configuration.
     lease_wish: LeaseWish | None = None
     known: tuple[Known, ...] = ()  # The newest leaderships that we heard of, newest last.

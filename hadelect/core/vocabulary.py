@@ -158,8 +158,14 @@ class Hold:
     holder: Name
     untouched: bool  # `hadelect pause`: the scheduler is not restarted. Else `hadelect disable`.
     because: str
-    since: int  # Seconds since 1970, for people only.
+    since: int  # Seconds since 1970. The core uses only the difference to `until`.
     until: int = 0  # When the holder itself ends it; 0 = when an operator does.
+    asked_at: Millis = Millis(0)  # On the holder's clock. It also tells two holds apart.
+
+    @property
+    def length_ms(self) -> Millis:
+        """For how long it was asked; 0 = without a limit."""
+        return Millis((self.until - self.since) * 1000 if self.until else 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,6 +199,11 @@ class PoolConfig:
     @property
     def id(self) -> ConfigId:
         return (self.term, self.number)
+
+    @property
+    def hold(self) -> Hold | None:
+        """A hold lasts until the change that ends it is complete."""
+        return self.now.hold or (self.before.hold if self.before else None)
 
 
 @dataclass(frozen=True)
@@ -280,8 +291,13 @@ class Rules:
 
     @cached_property
     def holds(self) -> bool:
-        """Whether this member holds the pool: it needs no votes, and nobody takes its place."""
+        """Whether this member holds the pool: nobody takes its place."""
         return self.hold is not None and self.hold.holder == self.me
+
+    @cached_property
+    def elects_itself(self) -> bool:
+        """Whether this member needs no votes, because it holds the pool without a time limit."""
+        return self.holds and self.is_alone
 
     @cached_property
     def paused(self) -> bool:

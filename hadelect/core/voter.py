@@ -203,12 +203,8 @@ def follow(rules: Rules, state: State, sender: Name, alive: Alive) -> Decision:
 
 def promise_and_ack(rules: Rules, state: State, sender: Name, alive: Alive) -> Decision:
     standing = standing_of(rules, state, state.now)
-    theirs = Leadership(alive.term, sender)
-
-    def ack(lease_ms: Millis) -> Send:
-        return Send(sender, AliveAck(alive.term, alive.sent_at, lease_ms, standing))
-
-    promised = promise_to_leader(state, theirs, alive.lease_ms, alive.secret_hash, ack)
+    ack = Send(sender, AliveAck(alive.term, alive.sent_at, alive.lease_ms, standing))
+    promised = promise_to_leader(state, sender, alive, ack)
     if promised.effects:
         return promised
     return promised.plus(answer_without_promise(rules, promised.state, sender, alive))

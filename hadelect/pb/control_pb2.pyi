@@ -35,18 +35,20 @@ class StatusReply(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ...) -> None: ...
 
 class Hold(_message.Message):
-    __slots__ = ("holder", "untouched", "because", "since", "until")
+    __slots__ = ("holder", "untouched", "because", "since", "until", "asked_at")
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     UNTOUCHED_FIELD_NUMBER: _ClassVar[int]
     BECAUSE_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
+    ASKED_AT_FIELD_NUMBER: _ClassVar[int]
     holder: str
     untouched: bool
     because: str
     since: int
     until: int
-    def __init__(self, holder: _Optional[str] = ..., untouched: _Optional[bool] = ..., because: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ...) -> None: ...
+    asked_at: int
+    def __init__(self, holder: _Optional[str] = ..., untouched: _Optional[bool] = ..., because: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., asked_at: _Optional[int] = ...) -> None: ...
 
 class Agreement(_message.Message):
     __slots__ = ("term", "number", "changing", "now", "file")

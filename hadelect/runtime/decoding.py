@@ -180,9 +180,12 @@ def pool_settings(said: pb.PoolSettings) -> PoolSettings:
 
 
 def hold(said: Held) -> Hold:
-    times = (bounded(at, "time of the hold", MAX_NUMBER) for at in (said.since, said.until))
+    times = (said.since, said.until, said.asked_at)
+    since, until, asked_at = (bounded(at, "time of the hold", MAX_NUMBER) for at in times)
     because = words(said.because, "reason of the hold")
-    return Hold(Name(text(said.holder, "holder")), said.untouched, because, *times)
+    return Hold(
+        Name(text(said.holder, "holder")), said.untouched, because, since, until, Millis(asked_at)
+    )
 
 
 def config_id(said: pb.ConfigId) -> ConfigId:

@@ -133,6 +133,7 @@ def hold(known: Hold) -> Held:
         because=known.because,
         since=known.since,
         until=known.until,
+        asked_at=known.asked_at,
     )
 
 

@@ -46,7 +46,7 @@ from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.memory import config_from, config_to
 
 KNOWN = "lock.id"  # In HAD_STATE_DIR: which lock this member uses.
-FORMAT = 1  # Of list-….json.
+FORMAT = 2  # Of list-….json.
 TRIES = 5  # While a file gets another name, a listing of its directory may lack both names.
 NAME = re.compile(r"lock-(\d+)_term-(\d+)_lease-(\d+)_list-(\d+)\.(\d+)_(.+)")
 FREE = "free"  # No member has this name: each has a port.
@@ -175,7 +175,7 @@ class LockFiles:
     def _read(self, place: Path) -> PoolConfig:
         try:
             body = json.loads(place.read_text())
-            if body["format"] != FORMAT:
+            if body["format"] > FORMAT:
                 raise LockError(f"{place} is of a newer release: install that one here, too")
             return config_from(body)
         except (ValueError, KeyError, TypeError) as error:

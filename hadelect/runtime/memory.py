@@ -14,9 +14,9 @@ from hadelect.supervisor import double_slot_file
 # A new field takes the next format number, a line in SINCE, and one more sample in
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
-FORMAT = 2
+FORMAT = 3
 # Fields of Record that format 1 lacks, and the first format with them.
-SINCE = {"file_lease_ms": 2, "drained_because": 2}
+SINCE = {"file_lease_ms": 2, "drained_because": 2, "held_until": 3, "hold_expired": 3}
 TERMS = ("term", "led", "promised_term")  # The fields of Record that hold a term.
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.core.effects import Answer, Record, Run, Start
+from hadelect.core.effects import Answer, Extend, Record, Run, Start
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -17,7 +17,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
-from hadelect.core.messages import Hello, OffersConfig, Report
+from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, Report
 from hadelect.core.pool_config import rules_in_force
 from hadelect.core.queries import unfit_because
 from hadelect.core.text import Topic
@@ -31,10 +31,11 @@ from hadelect.core.vocabulary import (
     Role,
     Term,
 )
-from tests.core.member import A, B, C, Member, ack, of, reasons, rules_of, standing
+from tests.core.member import A, B, C, Member, ack, of, reasons, rules_of, say_alive, standing
 from tests.core.test_pool_config import agree, agreed, config_of
 
 PAUSE = Hold(A, untouched=True, because="a new slurm.conf", since=1)
+MINUTE = replace(PAUSE, until=61)
 DISABLE = Hold(A, untouched=False, because="a quiet weekend", since=1)
 
 
@@ -259,7 +260,7 @@ def test_an_acknowledged_alive_ends_no_hold():
     leader = holding(PAUSE)
     leader.wait(1000)
     ack(leader, B)
-    assert leader.state.record.config.now.hold == PAUSE
+    assert leader.state.record.config.now.hold.because == PAUSE.because
 
 
 def test_a_scheduler_starts_again_though_another_member_ends_the_pause():
@@ -290,3 +291,111 @@ def test_a_member_that_is_refused_does_not_keep_the_holder_away():
     member.hear(B, Report(standing()))
     member.wait(4000)
     assert member.role() is not Role.PASSIVE
+
+
+# --- All voters ---
+
+
+@pytest.mark.parametrize("hold", [PAUSE, DISABLE, MINUTE])
+def test_a_hold_begins_only_when_all_voters_have_it(hold):
+    """The ordinary lease goes on meanwhile; the answer names the missing one."""
+    leader = agreed(rules_of(), B, C)
+    told = leader.feed(HoldPool(1, hold, "why"))
+    while not of(told, Answer):
+        told = leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
+        told += leader.wait(500) + ack(leader, B)
+        assert leader.state.record.config.hold is None
+    assert of(told, Answer)[0].text.startswith(f"not changed: no answer from {C}")
+    agree(leader, B)
+    assert f"{C} does not answer: start it" in refused(leader, HoldPool(2, hold, "why"))
+
+
+# --- A time limit ---
+
+
+def waiting(record=None, *, current=True):
+    """A standby that knows of a pause of one minute."""
+    record = record or Record(config=held_by(MINUTE, A, B, C))
+    return Member(rules_of(me=B), record, current=current)
+
+
+def is_held(member):
+    return rules_in_force(member.rules, member.state).hold is not None
+
+
+def test_the_scheduler_of_a_holder_that_is_cut_off_ends_with_its_time():
+    leader = holding(MINUTE)
+    end = leader.state.record.config.hold.asked_at + 60_000
+    last = max(extend.deadline for extend in of(leader.wait(70_000), Extend))
+    assert end - 1000 <= last <= end - leader.rules.margin_ms
+    assert leader.role() is not Role.LEADER
+
+
+def test_others_wait_a_fifth_longer_than_the_holder():
+    other = waiting()
+    other.wait(71_999)
+    assert is_held(other)
+    assert "the pause is over" in reasons(other.wait(2000))
+    assert other.role() is Role.ELECTION
+    assert not is_held(waiting(other.state.record, current=False))
+
+
+def test_a_holder_that_leads_ends_its_pause_itself():
+    """It may have a reason to wait, such as a scheduler that was started by hand."""
+    other = waiting()
+    for _ in range(80):
+        other.hear(A, say_alive(A, 64))
+        other.wait(1000)
+    assert is_held(other)
+
+
+def test_a_voter_waits_anew_after_a_reboot_and_not_after_a_restart():
+    record = waiting().state.record
+    nearly_over = replace(record, held_until=record.held_until - 70_000)
+    assert waiting(nearly_over).state.record.held_until == nearly_over.held_until
+    assert waiting(nearly_over, current=False).state.record.held_until == record.held_until
+
+
+def test_a_second_pause_of_the_same_words_counts_anew():
+    leader = holding(MINUTE)
+    other = waiting(Record(config=leader.state.record.config))
+    leader.wait(30_000)
+    other.wait(30_000)
+    resume(leader)
+    leader.feed(HoldPool(3, MINUTE, "again"))
+    other.hear(A, OffersConfig(leader.state.leading.offer.config))
+    assert other.state.record.held_until == other.now + 72_000
+
+
+def test_a_holder_that_has_booted_has_no_time_left_and_needs_votes():
+    record = holding(MINUTE).state.record
+    assert Member(rules_of(), record).state.record.held_until == record.held_until
+    booted = Member(rules_of(), record, current=False)
+    assert booted.state.record.held_until == 0
+    booted.wait(30_000)
+    booted.feed(Persisted(booted.state.record.serial))
+    assert booted.role() is Role.ELECTION
+
+
+def test_the_holder_gives_its_time_back_before_anybody_is_free():
+    leader = holding(MINUTE)
+    leader.feed(HoldPool(2, None, "done"))
+    ending = leader.state.leading.offer.config
+    assert is_held(waiting(Record(config=ending)))
+    leader.hear(B, HoldsConfig(ending.id))
+    ack(leader, B)
+    assert leader.state.record.config == ending
+    leader.wait(4000)
+    assert leader.role() is not Role.LEADER
+
+
+def test_the_next_leader_ends_a_pause_that_has_run_out():
+    leader = agreed(rules_of(), B, C)
+    config = held_by(replace(MINUTE, holder=C), A, B, C)
+    leader.state = leader.state.with_record(
+        replace(leader.state.record, config=config, hold_expired=True)
+    )
+    leader.wait(1000)
+    agree(leader, B)
+    assert leader.state.record.config.hold is None
+    assert not leader.state.record.hold_expired

@@ -126,7 +126,7 @@ def test_authority_counts_from_the_send_time_that_a_majority_acked(
     leading = LeaderState(Millis(0), Millis(0), "", Cause.SILENCE, longest_ms=Millis(3000))
     for name, at in zip(members[1:], acked, strict=False):
         ack_ = AliveAck(Term(64), Millis(at), Millis(3000), standing())
-        leading = with_ack(rules, leading, name, ack_, Millis(at))
+        leading = with_ack(rules, leading, name, ack_)
     until = majority_until(rules, leading.acked)
     assert (until if until > 0 else None) == ends
 

@@ -11,6 +11,7 @@ from hadelect.core.effects import (
     End,
     Extend,
     Persist,
+    Record,
     Run,
     Send,
     Start,
@@ -30,6 +31,7 @@ from hadelect.core.messages import (
     Alive,
     AliveAck,
     AskHandover,
+    OffersConfig,
     PreVoteReply,
     Report,
     Vote,
@@ -67,6 +69,7 @@ from tests.core.member import (
     sent,
     standing,
 )
+from tests.core.test_pool_config import config_of
 
 NONE = Arbitration.NONE
 MODES = WITHOUT_LOCK
@@ -157,35 +160,37 @@ def test_no_ack_counts_for_more_than_was_ever_said() -> None:
     assert authority(member) == member.now + 3000
 
 
-def test_a_longer_heartbeat_begins_once_authority_has_room_for_it() -> None:
-    """While the followers' disks are slow to take the longer lease, it goes on at the old pace."""
-    member = leader_of(rules_of(), B, C)
-    reload(member, **LONG)
-    for _ in range(8):
-        told = member.wait(500)
-        assert len(sent(told, Alive, B)) == 1
-        member.hear(B, ack_of(member, member.now, 3000))
-    ack(member, B)
-    member.wait(500)
-    told = member.wait(8000)
-    assert len(sent(told, Alive, B)) == 4
-
-
-def test_until_the_disk_knows_of_a_longer_lease_the_old_one_is_acked() -> None:
-    """A slow disk does not cost the leader the authority that it had without a reload."""
-    member = Member(rules_of(me=B))
-    member.follow(A, 64)
+def test_a_longer_lease_is_acked_once_the_agreed_configuration_is_on_disk() -> None:
+    """Until then the old one is. So a slow disk delays the change, and no ack."""
+    old = config_of(A, B, C)
+    new = replace(old, number=2, now=replace(old.now, lease_ms=Millis(12_000)), before=old.now)
     longer = replace(say_alive(A, 64), lease_ms=Millis(12_000))
-    told = member.hear(A, longer)
-    at_once = [e.message for e in of(told, Send) if isinstance(e.message, AliveAck)]
-    (written,) = of(told, Persist)
-    assert [said.lease_ms for said in at_once] == [3000]
-    assert [said.lease_ms for said in sent((written,), AliveAck)] == [12_000]
-    even_longer = replace(say_alive(A, 64), lease_ms=Millis(20_000))
-    assert [said.lease_ms for said in sent(member.hear(A, even_longer), AliveAck)] == [3000, 20_000]
-    assert [said.lease_ms for said in sent(member.hear(A, longer), AliveAck)] == [3000]
+
+    def offered() -> Member:
+        member = Member(rules_of(me=B))
+        member.follow(A, 64)
+        member.hear(A, OffersConfig(new))
+        return member
+
+    def at_once(member: Member, alive: Alive) -> list[int]:
+        return [said.lease_ms for said in sent(of(member.hear(A, alive), Send), AliveAck)]
+
+    assert at_once(offered(), say_alive(A, 64)) == [3000]
+    assert at_once(offered(), longer) == []
+    member = offered()
     member.feed(Persisted(member.state.record.serial))
-    assert [said.lease_ms for said in sent(member.hear(A, longer), AliveAck)] == [12_000]
+    assert at_once(member, longer) == at_once(member, longer) == [12_000]
+
+
+def test_the_agreed_lease_is_owed_after_two_crashes_and_a_shorter_one() -> None:
+    """It may have been acked while the record still had the lease before it."""
+    short = config_of(A, B, C, number=3)
+    long = replace(short, number=1, now=replace(short.now, lease_ms=Millis(12_000)))
+    found = Record(promised_term=64, promised_to=A, longest_lease_ms=3000, config=long)
+    member = Member(rules_of(me=B), found)
+    member.hear(A, OffersConfig(short))
+    again = Member(rules_of(me=B), member.state.record)
+    assert again.state.promise.until == again.state.started_at + promise_length(12_000)
 
 
 def test_authority_is_never_taken_back_by_a_shorter_lease() -> None:

@@ -5,7 +5,6 @@ import pytest
 from hadelect.core.effects import Persist, Record, Send
 from hadelect.core.events import ControlleeChanged, DeathNotice, Persisted, PersistFailed, Shutdown
 from hadelect.core.frozen import replace
-from hadelect.core.lease import durable_lease
 from hadelect.core.messages import (
     DeathProof,
     Goodbye,
@@ -572,8 +571,11 @@ def test_a_term_of_somebody_else_is_nonsense() -> None:
 
 def test_an_ack_counts_for_what_a_crash_leaves() -> None:
     """While a record is being written, the disk may keep the old one or the new one."""
-    state = Member(rules_of()).state
-    for old, new in ((14_000, 3000), (3000, 14_000)):
-        record = replace(state.record, longest_lease_ms=Millis(new))
-        writing = replace(state, record=record, lease_serial=state.durable + 1, shorter_ms=old)
-        assert durable_lease(writing) == 3000
+    voter = Member(rules_of(C))
+    long = replace(say_alive(A, 64), lease_ms=Millis(14_000))
+    voter.hear(A, long)
+    voter.feed(Persisted(voter.state.record.serial))
+    voter.now = Millis(voter.now + 12_000)
+    (shorter,) = of(voter.hear(A, say_alive(A, 64)), Persist)
+    assert shorter.record.longest_lease_ms == LEASE
+    assert not of(voter.hear(A, long), Send)

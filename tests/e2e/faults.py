@@ -26,6 +26,7 @@ class HowLong(Enum):
     LEASE = "one lease + 1 % + two rounds of 0.5 s", 1.01, 1.0
     START = "two leases (an entry waits to hear of a leader, then votes are asked)", 2.0, 1.0
     SILENCE = "15 s, the longest lease of any pool", 0.0, 15.0
+    PAUSE = "the rest of the pause, and a fifth of its length", 1.0, 12.0
     REPAIR = "until it is repaired", 0.0, 0.0
 
     def __init__(self, words: str, leases: float, seconds: float) -> None:

@@ -125,3 +125,20 @@ def test_a_pause_ends_by_itself(build: Build) -> None:
     assert lab.settled() is leader
     lab.never_none_for(HowLong.STOP.seconds)
     lab.never_two()
+
+
+@proves("pause_runs_out", mode="majority")
+def test_a_pause_runs_out_though_its_holder_is_cut_off(build: Build) -> None:
+    """The holder's scheduler ends, the next one starts, and no operator is needed."""
+    lab = build(Pool("majority"))
+    lab.start()
+    leader = lab.settled()
+    before = lab.ran()
+    typed(leader, "pause", "--for", "10s", "--reason", "a new switch")
+    lab.net.cut(leader.number)
+    until(lambda: set(running(lab)) - {leader.name}, HowLong.PAUSE.within(lab.pool), lab.story)
+    successor = lab.moved(before)
+    lab.net.mend(leader.number)
+    assert lab.settled().name == successor.member
+    until(lambda: leader.metric("hadelect_paused") == 0, lab.pool.bound, lab.story)
+    lab.never_two()

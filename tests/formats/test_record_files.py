@@ -49,6 +49,8 @@ AGREED = replace(
     file_lease_ms=Millis(3000),
     drained_because="disk swap (alice)",
 )
+ASKED = replace(CHANGING, now=replace(NEW, hold=replace(HOLD, asked_at=Millis(345_678))))
+TIMED = replace(AGREED, config=ASKED, held_until=Millis(9_000_000), hold_expired=True)
 REMEDY = r"was written by a newer hadelect \(format 99\): install the release that wrote it"
 
 
@@ -101,15 +103,17 @@ def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=REMEDY):
         opened(tmp_path)
     assert path.read_bytes() == content
-    changed("election.record-2", path, format=99, readable_by=2, new="word")
-    assert opened(tmp_path).found.record == AGREED
+    changed("election.record-3", path, format=99, readable_by=3, new="word")
+    assert opened(tmp_path).found.record == TIMED
 
 
-def test_the_sample_with_an_agreed_configuration_opens_whole(tmp_path: Path) -> None:
-    """Format 2: a change of the members was under way."""
-    shutil.copy(HERE / "election.record-2", tmp_path / store.FILE)
-    assert opened(tmp_path).found == Memory(VOTERS, BOOT, AGREED)
-    assert body_of(HERE / "election.record-2")["readable_by"] == FORMAT
+@pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
+def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, record):
+    """A change of the members was under way, and a pause began."""
+    sample = HERE / f"election.record-{number}"
+    shutil.copy(sample, tmp_path / store.FILE)
+    assert opened(tmp_path).found == Memory(VOTERS, BOOT, record)
+    assert body_of(sample)["readable_by"] == number
 
 
 def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolS
 from hadelect.runtime.lock_file import LockError, LockFiles, LockPort
 
 A, B = Name("cm1:51450"), Name("[fe80::1%eth0]:51450")
-SAMPLE = Path(__file__).parents[1] / "formats" / "lock-1"
+SAMPLES = Path(__file__).parents[1] / "formats"
 HOLD = Hold(A, True, "work", 1790000000)
 CONFIG = PoolConfig(
     Term(64), 3, PoolSettings((A, Name("cm2:51450")), (), (0, 1), Millis(3000), HOLD)
@@ -46,8 +46,9 @@ def test_members_share_one_lock_and_one_of_them_gets_it(member: Callable[[str], 
     assert other.carry_out(Look()) == held(free, B)
 
 
-def test_what_release_0_2_wrote(member: Callable[[str], LockFiles], tmp_path: Path) -> None:
-    shutil.copytree(SAMPLE, tmp_path / "had.lock.d")
+@pytest.mark.parametrize("sample", ["lock-1", "lock-2"])
+def test_a_stored_lock_opens(member, tmp_path, sample):
+    shutil.copytree(SAMPLES / sample, tmp_path / "had.lock.d")
     files = member("one")
     claim = files.carry_out(Look())
     assert claim == Claim(17, A, Term(64), Millis(3000), CONFIG.id)

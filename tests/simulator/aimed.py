@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.events import Handover, Shutdown
 from hadelect.core.vocabulary import Arbitration, Name
-from tests.simulator.chaos import change_members
+from tests.simulator.chaos import change_hold, change_members
 from tests.simulator.machine import Machine
 
 if TYPE_CHECKING:
@@ -56,6 +56,10 @@ class Aim:
             self.world.counters["aimed: while the members change"] += 1
             change_members(self.world, self.dice)
             self.world.run_for(self.dice.randint(0, 40))
+        elif self.world.faults.hold and self.dice.random() < 0.5:
+            self.world.counters["aimed: while a hold begins"] += 1
+            change_hold(self.world, self.dice)
+            self.world.run_for(self.dice.randint(0, 100))
         blow()
         self.world.run_for(2 * self.rules.lease_ms + 2_000)
 

@@ -61,7 +61,10 @@ def change_hold(world: "World", dice: Random) -> None:
         if daemon is None or (hold is None and daemon.state.leading is None):
             continue
         if hold is None:
-            new = Hold(machine.name, dice.random() < 0.7, "an operator asks", since=0)
+            pauses = dice.random() < 0.7
+            seconds = dice.choice((0, 0, 2, 4, 20)) if pauses else 0
+            new = Hold(machine.name, pauses, "an operator asks", since=0, until=seconds)
+            world.referees.causes.note("a pause may run out", 2000 * seconds)
             machine.command(HoldPool(NOBODY, new, "an operator asks"))
         elif daemon.rules.holds:
             machine.command(HoldPool(NOBODY, None, "an operator asks"))

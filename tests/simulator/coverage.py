@@ -22,6 +22,7 @@ _LEFT = (
     *(Cause.HANDOVER, Cause.PRIMARY, Cause.SHUTDOWN, Cause.UNFIT),
     *(Cause.LOST_AUTHORITY, Cause.SPLIT_BRAIN),
 )
+_WHILE = ("while the members change", "while a hold begins")
 _REFUSED = tuple(
     kind for kind in VoteDenial if kind not in (VoteDenial.NOT_A_MEMBER, VoteDenial.INCOMPATIBLE)
 )
@@ -34,10 +35,7 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
     ("what happened to machines, processes, links, disks", EVENTS),
     (
         "aimed blows",
-        tuple(
-            f"aimed: {name}"
-            for name in (*BLOWS, "while the members change", *(f"a voter {t}" for t in TURNS))
-        ),
+        tuple(f"aimed: {name}" for name in (*BLOWS, *_WHILE, *(f"a voter {t}" for t in TURNS))),
     ),
     (
         "starts of a daemon",

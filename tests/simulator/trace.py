@@ -299,9 +299,10 @@ class Script:
         self.machine(words[0]).command(ForcePool(self._commands, lost, "the room burnt"))
 
     def hold(self, words: list[str]) -> None:
-        """`hold LEADER pause|disable`: it keeps the scheduler."""
+        """`hold LEADER pause|disable [SECONDS]`: it keeps the scheduler."""
         self._commands += 1
-        new = Hold(Name(words[0]), words[1] == "pause", "an operator asks", since=0)
+        seconds = int(words[2]) if len(words) > 2 else 0
+        new = Hold(Name(words[0]), words[1] == "pause", "an operator asks", 0, seconds)
         self.machine(words[0]).command(HoldPool(self._commands, new, "maintenance"))
 
     def free(self, words: list[str]) -> None:
