@@ -12,11 +12,12 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from multiprocessing import get_context
 
 from hadelect.core.frozen import dataclass
 from tests.simulator import coverage
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import bad_day
+from tests.simulator.swarm import KINDS, bad_day
 from tests.simulator.world import REAL_CORE, REPLICATING, Core
 
 CHUNK = 20  # Seeds for one worker at a time.
@@ -31,13 +32,13 @@ class Outcome:
     violation: str = ""
 
 
-def live(seed: int, core: Core = REAL_CORE) -> Outcome:
+def live(seed: int, core: Core = REAL_CORE, kind: str = "") -> Outcome:
     try:
-        world = bad_day(seed, core)
+        world = bad_day(seed, core, kind=kind)
     except BrokenPromise as broken:
         return Outcome(seed, 0, 0, Counter(), "\n".join((str(broken), *broken.__notes__)))
     except Exception:  # noqa: BLE001 - composition root: an error in the core is a finding, too
-        return Outcome(seed, 0, 0, Counter(), f"seed {seed}\n{traceback.format_exc()}")
+        return Outcome(seed, 0, 0, Counter(), f"an exception, seed {seed}\n{traceback.format_exc()}")
     return Outcome(seed, world.now, world.steps, world.counters)
 
 
@@ -51,16 +52,18 @@ def main() -> int:
     parser.add_argument(
         "--replicates", action="store_true", help="all small pools replicate, not an eighth of them"
     )
+    parser.add_argument("--kind", choices=[*KINDS, "brief"], default="", help="only such days")
     options = parser.parse_args()
     core = REPLICATING if options.replicates else REAL_CORE
     if options.seed is not None:
-        return one_day(options.seed, core, verbose=options.verbose)
-    return many_days(range(options.first, options.first + options.seeds), options.jobs, core)
+        return one_day(options.seed, core, options.kind, verbose=options.verbose)
+    seeds = range(options.first, options.first + options.seeds)
+    return many_days(seeds, options.jobs, core, options.kind)
 
 
-def one_day(seed: int, core: Core, *, verbose: bool) -> int:
+def one_day(seed: int, core: Core, kind: str, *, verbose: bool) -> int:
     try:
-        world = bad_day(seed, core, verbose=verbose, tell=print)
+        world = bad_day(seed, core, kind=kind, verbose=verbose, tell=print)
     except BrokenPromise as broken:
         print(f"\n{broken}", *broken.__notes__[:2], sep="\n")
         return 1
@@ -68,28 +71,31 @@ def one_day(seed: int, core: Core, *, verbose: bool) -> int:
     return 0
 
 
-def many_days(seeds: range, jobs: int, core: Core) -> int:
+def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     began = time.monotonic()
     outcomes: list[Outcome] = []
     violations: list[Outcome] = []
     totals: Counter[str] = Counter()
-    for outcome in lived(seeds, jobs, core):
+    for outcome in lived(seeds, jobs, core, kind):
+        if outcome.violation:  # A long run need not end before somebody looks.
+            print(f"seed {outcome.seed}: {outcome.violation.splitlines()[0]}", flush=True)
         (violations if outcome.violation else outcomes).append(outcome)
         coverage.summed(totals, outcome.counters)
     report(outcomes, violations, totals, time.monotonic() - began)
-    never = coverage.missing(totals) if len(seeds) >= coverage.ENOUGH else []
+    never = coverage.missing(totals) if len(seeds) >= coverage.ENOUGH and not kind else []
     if never:
         print(f"never happened in {len(seeds)} days: {', '.join(never)}")
     return 1 if violations or never else 0
 
 
-def lived(seeds: range, jobs: int, core: Core = REAL_CORE) -> Iterator[Outcome]:
+def lived(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:
     """In the order of the seeds, whatever the number of processes."""
     if jobs == 1:
-        yield from map(partial(live, core=core), seeds)
+        yield from map(partial(live, core=core, kind=kind), seeds)
         return
-    with ProcessPoolExecutor(jobs) as pool:
-        yield from pool.map(partial(live, core=core), seeds, chunksize=CHUNK)
+    # Only a forked process finds the functions of a package's __main__.
+    with ProcessPoolExecutor(jobs, get_context("fork")) as pool:
+        yield from pool.map(partial(live, core=core, kind=kind), seeds, chunksize=CHUNK)
 
 
 def report(

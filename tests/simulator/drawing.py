@@ -27,6 +27,11 @@ LATER = (  # Drawn by dice of their own.
     *("reload", "restore", "members", "restart_controllee"),
     *("files_hang", "files_cut"),
 )
+CHANGES = ("members", "reload", "hold")
+BRIEF_BLOWS = (
+    *("power", "wipe", "restore", "restart", "kill_daemon", "pause_daemon"),
+    *("cut", "partition", "one_way", "disk_stalls"),
+)
 HARMLESS = ("standby_restart", "standby_crash", "disk_stalls", "disk_full", "drift", "drop_notices")
 
 
@@ -191,6 +196,23 @@ def draw_aimed_pool(dice: Random) -> tuple[Rules, ...]:
     mixed = dice.random() < 0.4
     timings = [dice.choice(AIMED_TIMINGS) if mixed else one for _ in rules]
     return with_timings(rules, timings)
+
+
+def draw_brief_pool(dice: Random) -> tuple[Rules, ...]:
+    """A small pool with a short lease and no margin."""
+    arbitration = dice.choice((*[Arbitration.MAJORITY] * 4, Arbitration.NONE))
+    size = dice.choice((2, 3, 3, 3, 3, 4, 4, 5))
+    pool = pool_of(size, 0, arbitration, unfit_cooldown_ms=8000)
+    return with_timings(pool, [AIMED_TIMINGS[0]] * size)
+
+
+def draw_brief_faults(dice: Random) -> Faults:
+    """Changes and faults follow each other as fast as the writes of one change do."""
+    changes: dict[str, Any] = {name: dice.choice((0, 2, 6)) for name in CHANGES}
+    blows: dict[str, Any] = {name: dice.choice((0, 1)) for name in BRIEF_BLOWS}
+    return replace(
+        draw_aimed_faults(dice), gap_ms=(1, dice.choice((10, 40, 400))), **changes, **blows
+    )
 
 
 def draw_aimed_faults(dice: Random) -> Faults:

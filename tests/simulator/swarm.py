@@ -3,6 +3,8 @@
 Four kinds of day: `bad` (anything may happen; safety, then liveness), `aimed` (one promise after
 the other is attacked in its hardest moment: aimed.py), `harmless` (only what must move nothing:
 stability) and `last` (mode none: all but one member are lost; the last one leads).
+A fifth kind is lived only on demand: `brief` (a change of the agreed configuration, and some
+faults and further changes while it is under way).
 """
 
 from collections.abc import Callable
@@ -15,9 +17,12 @@ from tests.simulator.aimed import ROUNDS, Aim
 from tests.simulator.bounds import bound_ms, converge_ms, cooldown_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.drawing import (
+    CHANGES,
     TIGHT_MS,
     draw_aimed_faults,
     draw_aimed_pool,
+    draw_brief_faults,
+    draw_brief_pool,
     draw_faults,
     draw_harmless,
     draw_later,
@@ -85,6 +90,8 @@ def bad_day(
 def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
     if kind == "aimed":
         return draw_aimed_pool(dice), draw_aimed_faults(dice)
+    if kind == "brief":
+        return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
     if kind == "harmless":
         return with_errands(dice, rules, draw_harmless(dice, rules[0].lease_ms), kindly=True)
@@ -96,6 +103,8 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
 
 
 def live_through(world: World, dice: Random, kind: str) -> None:
+    if kind == "brief":
+        return live_briefly(world, dice)
     for name in world.names:
         machine = world.machines[name]
         world.at(dice.choice((0, dice.randint(0, 3000))), machine.power_on)
@@ -127,6 +136,17 @@ def be_aimed_at(world: World, dice: Random) -> None:
         Aim(world, dice).strike()
         heal(world)
         liveness(world, calm_ms=0)
+
+
+def live_briefly(world: World, dice: Random) -> None:
+    for machine in world.machines.values():
+        machine.power_on()
+    world.run_for(700)  # Its first leader is there.
+    until = world.now + 4 * world.faults.gap_ms[1]
+    getattr(Chaos(world, until), dice.choice(CHANGES))()
+    world.run_until(until + dice.choice((100, 1500, 3000)))
+    heal(world)
+    liveness(world, calm_ms=0)
 
 
 def heal(world: World) -> None:
