@@ -1,1 +1,1 @@
-"""What becomes of the controllee's state: the policy of the replication daemon, pure."""
+"""The policy of the replication daemon: pure decisions about the controllee's state."""

@@ -1,4 +1,4 @@
-"""Everything a replication daemon can ask of the world: values.
+"""Everything a replication daemon can be told to do by its policy, as values.
 
 Work on files (Look, Mark, Snapshot, Fetch, Install, Restore) is asked for one piece at a time and
 answered exactly once: by the event that it names, or by Failed with its `id`. All else is done at
@@ -14,7 +14,7 @@ from hadelect.core.replication.events import Advert
 from hadelect.core.versions import Line, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
-# --- work ---
+# --- Work ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Look:
 class Mark:
     """Make a new version with the content of the one held; no file is read: `continued(onto, …)`.
 
-    A leader's first act: from here on its line is told from all others. Marked answers.
+    A leader does this first, so that its line differs from all others. Marked answers.
     """
 
     id: int
@@ -40,8 +40,8 @@ class Mark:
 class Snapshot:
     """Take the live files as the next version: `continued(onto, term, …)`. Snapped answers.
 
-    `full`: compare everything; else only where writes were seen. `empty`: an operator said that
-    nothing is what shall be taken. Nothing held: take what is there, however little.
+    `full`: compare all files, not only those with reported writes. `empty`: an operator has
+    accepted an empty state. If no version is held, any state is accepted.
     """
 
     id: int
@@ -53,7 +53,7 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Fetch:
-    """Get that version from `source`, against what is held; resumed if it was begun. Fetched."""
+    """Fetch that version from `source`, relative to `held`, or resume that. Fetched answers."""
 
     id: int
     source: Name
@@ -62,10 +62,10 @@ class Fetch:
 
 @dataclass(frozen=True, slots=True)
 class Install:
-    """Switch the live files to that version (fetched before, or held: a repair). Installed answers.
+    """Switch the live files to a fetched version, or to `held` as a repair. Installed answers.
 
-    Holding the lock, so that no controllee starts meanwhile: first, if `aside` is not empty, keep
-    what is live as it is, for that reason; then switch. LOCKED if a controllee runs.
+    It takes the lock, so that no controllee starts meanwhile, and fails with LOCKED if one runs.
+    With a reason in `aside`, the live files are first copied aside.
     """
 
     id: int
@@ -75,7 +75,7 @@ class Install:
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """Under the lock: that old version's content live, as `continued(onto, term, …)`."""
+    """Make an old version's content live as `continued(onto, term, …)`, under the lock."""
 
     id: int
     version: Version
@@ -85,19 +85,19 @@ class Restore:
 
 @dataclass(frozen=True, slots=True)
 class Cancel:
-    """Nobody wants that piece of work any more. It still answers (Failed CANCELLED, or done)."""
+    """Cancel that piece of work. It is still answered, with CANCELLED or with its result."""
 
     id: int
 
 
 Work = Look | Mark | Snapshot | Fetch | Install | Restore
 
-# --- words ---
+# --- Messages ---
 
 
 @dataclass(frozen=True, slots=True)
 class Announce:
-    """To that peer, if its stream is up. A newer one replaces one that still waits."""
+    """Send an advert, if the peer is connected. A newer one replaces one that still waits."""
 
     to: Name
     advert: Advert
@@ -105,7 +105,7 @@ class Announce:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """To the local HAD, if it is there; the newest again when it connects."""
+    """Report to the local HAD. The last report is repeated when HAD connects."""
 
     replica: Replica
 
@@ -121,7 +121,7 @@ class ErrandDone:
 
 @dataclass(frozen=True, slots=True)
 class Waive:
-    """The next start here may find nothing of what is held: an operator accepted that."""
+    """Allow the next start without the state files: an operator has accepted that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Remember over a restart (Found), with the time of day: its age goes on growing.
+    """Store this for the next run (Found), with the time, so that the age keeps growing.
 
     `known`: the newest version heard of; `others`: the highest term that another member led.
     """
@@ -155,14 +155,14 @@ class Matter(Enum):
     FLUSHED = "flushed"
     CONFLICT = "conflict"  # A line lost, and was kept aside.
     LOSS = "loss"  # A controllee starts without a version that is known of.
-    REFUSED = "refused"  # No controllee is let start.
+    REFUSED = "refused"  # A start of the controllee was refused.
     FAILED = "failed"  # A piece of work.
     OPERATOR = "operator"
 
 
 @dataclass(frozen=True, slots=True)
 class Emit:
-    """Tell the humans: log, history, metrics, traces. Nothing depends on it."""
+    """An event for log, history, metrics and traces. No decision depends on it."""
 
     matter: Matter
     because: str

@@ -1,7 +1,7 @@
-"""Everything that can happen to a replication daemon, and what these daemons tell each other.
+"""The events of a replication daemon, and the advert that these daemons send each other.
 
-Law: ages travel, never instants: no clock of one host is compared with another's. (`sent_at` is the
-sender's own, and only told apart from its other ones: how much later than usual a word comes.)
+Law: messages carry ages, never instants, so the clocks of two hosts are never compared. `sent_at`
+     is compared only with earlier values of the same sender, to see how late an advert is.
 """
 
 from enum import Enum
@@ -10,31 +10,31 @@ from hadelect.core.frozen import dataclass
 from hadelect.core.versions import Line, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
-UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "nobody knows".
+UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
 
 
 @dataclass(frozen=True, slots=True)
 class Advert:
     """All that the others need to know of one daemon. A newer one replaces an older one whole.
 
-    It is the beat, the announcement of a new version, and the confirmation that one is installed.
+    It is the heartbeat, announces a new version, and confirms that one is installed.
     """
 
-    line: Line | None = None  # What its live files hold (a leader: as last taken); it serves this.
+    line: Line | None = None  # The version that it holds and serves.
     known: Version | None = None  # The newest it ever heard of.
     leads: Term = NO_TERM  # The term that its member leads, if it does.
     sure: bool = False  # It has looked at its files, and nothing newer than `line` is in them.
-    age_ms: Millis = Millis(0)  # So long ago all of the leader's state was in `line`, as it says.
-    idle_ms: Millis = UNKNOWN_MS  # For so long nobody leads, as far as it knows; 0: somebody does.
+    age_ms: Millis = Millis(0)  # So long ago, `line` contained all of the leader's state.
+    idle_ms: Millis = UNKNOWN_MS  # How long it has known of no leader; 0: there is one.
     others: Term = NO_TERM  # The highest term that it heard others lead, now or once.
-    wrote: Term = NO_TERM  # The last that it led itself, if `line` has all that it wrote then.
-    sent_at: Millis | None = None  # Its own clock. None: not told.
+    wrote: Term = NO_TERM  # The last term that it led, if `line` has all its writes.
+    sent_at: Millis | None = None  # On the sender's clock; None if not sent.
     asks: int = 0  # Higher than before: answer at once, with an Advert that `echoes` it.
     echoes: int = 0  # The highest `asks` that it had from the receiver on this stream.
 
     @property
     def lag_ms(self) -> Millis:
-        """What a start on `line` could lose."""
+        """How many milliseconds of changes a start on `line` could lose."""
         if self.age_ms >= UNKNOWN_MS:
             return UNKNOWN_MS
         still = 0 if self.idle_ms >= UNKNOWN_MS else self.idle_ms
@@ -54,41 +54,41 @@ class Tick:
     """Time went by: it is `wake_at` or later."""
 
 
-# --- the local HAD ---
+# --- The local HAD ---
 
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """HAD's word on every change and on connect. Its daemon is there."""
+    """HAD names the leader: on every change, and when it connects."""
 
     leader: Name | None
-    term: Term = NO_TERM  # Of a leader: the one that its versions carry.
+    term: Term = NO_TERM  # On a leader: the term that its versions carry.
     leads: bool = False  # This member leads `term` …
-    started: bool = False  # … and its controllee was started on the live files: they are the truth.
+    started: bool = False  # … and its controllee was started on the live files.
 
 
 @dataclass(frozen=True, slots=True)
 class HadGone:
-    """The stream of the local HAD ended: nobody here leads any more, as far as we can tell."""
+    """The stream of the local HAD ended. As far as we know, this member no longer leads."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Make the live files what a controllee of this term should start on. ErrandDone answers."""
+    """Prepare the live files for a controllee of this term. ErrandDone answers."""
 
     id: int
     term: Term
-    known: Version | None = None  # The newest version in the standings of HAD's peers.
-    after: Term = NO_TERM  # The last leadership before this one, for all that HAD knows.
+    known: Version | None = None  # The newest version that HAD's peers have reported.
+    after: Term = NO_TERM  # The previous leadership, as far as HAD knows.
 
 
 @dataclass(frozen=True, slots=True)
 class Flush:
-    """The controllee is dead; let the successor have its last write. ErrandDone answers."""
+    """The controllee has ended; copy its last writes to the successor. ErrandDone answers."""
 
     id: int
     term: Term
-    successor: Name | None = None  # None: whoever can be reached.
+    successor: Name | None = None  # None: any reachable member.
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class Unwanted:
     id: int
 
 
-# --- the other replication daemons ---
+# --- The other replication daemons ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class PeerUp:
 
 @dataclass(frozen=True, slots=True)
 class PeerDown:
-    """There is no stream to that peer; said again where the reason is another one."""
+    """There is no stream to that peer. Repeated when the reason changes."""
 
     name: Name
     because: str = ""
@@ -122,16 +122,16 @@ class Heard:
     advert: Advert
 
 
-# --- the files ---
+# --- The files ---
 
 
 @dataclass(frozen=True, slots=True)
 class Changed:
-    """Somebody wrote to the live files.
+    """The live files were written.
 
-    Said twice: at the first write after a Look or a Snapshot began (`settled` False, at once: from
-    here on a crash loses something), and when they have been quiet for REPLICATION_SETTLE, or have
-    not been for 1 s, or too soon after a costly snapshot: take one now (`settled` True).
+    `settled` False comes at the first write after a Look or a Snapshot began: from then on a crash
+    loses something. `settled` True means that a snapshot is due: after REPLICATION_SETTLE without a
+    write or 1 s of writes, but not too soon after a costly snapshot.
     """
 
     settled: bool
@@ -143,7 +143,7 @@ class Looked:
 
     id: int
     dirty: bool = False  # They differ from `held` (with nothing held: something is there).
-    missing: str = ""  # Not empty: all of it, or a root, is missing or empty, where `held` is not.
+    missing: str = ""  # A message if the state or a root is missing or empty, unlike `held`.
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +171,7 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """Answers Install: the live files are that version. `aside`: where what was there is kept."""
+    """Answers Install: the live files are that version. `aside`: the path of the old ones."""
 
     id: int
     aside: str = ""
@@ -192,7 +192,7 @@ class Failure(Enum):
     EMPTY = "empty"  # Nothing is there, or a root is missing, where something was held.
     LOCKED = "locked"  # A controllee runs on the live files.
     GONE = "gone"  # The source does not keep that version any more.
-    PEER = "peer"  # The source does not answer, or what it sent is not what it should be.
+    PEER = "peer"  # The source does not answer, or sent invalid data.
     DISK = "disk"  # This machine: no space, read-only, an I/O error.
     CANCELLED = "cancelled"
 
@@ -204,12 +204,12 @@ class Failed:
     because: str
 
 
-# --- operators ---
+# --- Operators ---
 
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Consent for the next start here: to lose what is out of reach, or to start on nothing."""
+    """Consent for the next start here: to lose unreachable changes, or to start without state."""
 
     id: int
     because: str

@@ -25,17 +25,16 @@ from hadelect.core.replication.state import (
 from hadelect.core.versions import Line, Version, newer, newest
 from hadelect.core.vocabulary import NO_TERM, Millis, Name
 
-# --- Prepare: a winner waits for the newest state within reach, or starts nothing ---
+# --- Prepare: a new leader waits for the newest reachable state, or does not start ---
 #
-# 1. All peers that can be reached are asked what they have; one that is still looking is waited
-#    for, a little.
-# 2. What our own controllee wrote last is made a version first.
-# 3. The newest line of all is fetched and installed, unless it is ours already. If nobody went on
-#    from ours, the live files are the truth, whatever was written to them since. So they are, no
-#    matter which peer has what, where the controllee of the leadership in force starts again;
-#    unless they are gone.
-# 4. Missing files come back from what is held. What is still missing then, or newer and out of
-#    reach and too old to lose, needs an operator's consent.
+# 1. Ask all reachable peers for their version. Wait briefly for a peer that is still comparing its
+#    files.
+# 2. Make a version of our own controllee's last writes.
+# 3. Fetch and install the newest line, unless we have it. If no member has continued our line,
+#    start on the live files, including later writes. A restart within the same leadership always
+#    uses the live files, unless they are gone.
+# 4. Restore missing files from the held version. An operator must consent if files are still
+#    missing, or if a newer version is unreachable and too much would be lost.
 
 ACCEPT = "`hadelect state accept"
 
@@ -53,7 +52,7 @@ def on_prepare(rules: ReplicationRules, state: State, asked: Prepare) -> Decisio
 
 
 def continue_prepare(rules: ReplicationRules, state: State) -> Decision:
-    """The next step of it, if nothing is under way."""
+    """Take the next step of a Prepare, unless work is running."""
     preparing = state.preparing
     if preparing is None:
         return Decision(state)
@@ -73,20 +72,20 @@ def continue_prepare(rules: ReplicationRules, state: State) -> Decision:
     line, holder = lines.best(rules, state, preparing.without)
     got = state.received
     if got and not state.writes and newer(got.version, line.version if line else None):
-        return install(rules, state, got)  # Who sent it is gone.
-    theirs = state.writes and line != state.held  # No leader goes on from another line.
+        return install(rules, state, got)  # Its sender is gone.
+    theirs = state.writes and line != state.held  # A leader never changes to another line.
     if line is not None and holder is not None and not theirs:
         return fetch_or_install(rules, state, line, holder)
     return start_on_ours(rules, state, preparing)
 
 
 def files_are_lost(state: State) -> bool:
-    """Its files are gone, and cannot be put together from this disk: who else has them?"""
+    """Whether the live files are gone and cannot be rebuilt from this disk."""
     return state.torn and bool(state.live.missing)
 
 
 def cancel_useless_fetch(rules: ReplicationRules, state: State, preparing: Preparing) -> Decision:
-    """What was begun before is of use only if it brings the newest line."""
+    """Cancel a running fetch, unless it brings the newest line."""
     doing = state.work
     if not isinstance(doing, Fetch) or state.unwanted:
         return Decision(state)
@@ -111,7 +110,7 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
-    """It is there, and its answer is not, or it does not know yet itself."""
+    """Whether a live peer has not answered yet, or is not yet sure of its own files."""
     if state.now - peer.heard_at >= rules.silent_ms:
         return False
     said = peer.advert
@@ -131,7 +130,7 @@ def install(rules: ReplicationRules, state: State, line: Line) -> Decision:
 
 
 def start_on_ours(rules: ReplicationRules, state: State, preparing: Preparing) -> Decision:
-    """Ours is the newest that can be had."""
+    """Our version is the newest that is available."""
     if state.live.missing and not state.accepts_empty:
         held = state.held
         assert held is not None
@@ -147,15 +146,15 @@ def start_on_ours(rules: ReplicationRules, state: State, preparing: Preparing) -
 
 
 def may_be_had_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Later, or by a member that can lead on it: it gets the leadership when we refuse."""
+    """Whether to refuse, so that a retry or another leader can use the newest version."""
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
-    alone = lag.is_abandoned(rules, state) and state.refused  # Nobody took it.
+    alone = lag.is_abandoned(rules, state) and state.refused  # No other member took over.
     return bool(failing) and not (hopeless and alone)
 
 
 def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Preparing) -> str:
-    """What a start on what is here would lose; empty = nothing that anybody knows of."""
+    """Describe the loss of a start on our copy; empty if none is known."""
     if state.writes:
         return ""
     ours = f"here is {state.version}" if state.version else "here is no copy at all"
@@ -176,7 +175,7 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 
 def leader_with_unsaved_writes(rules: ReplicationRules, state: State) -> str:
-    """Who led last, if it is there and could not make a version yet of what it wrote."""
+    """The last leader, if it is reachable and its last writes are in no version yet."""
     last = state.peer(Name(lines.leader_of(rules, state.others)))
     if not state.others or last is None or last.advert is None:
         return ""
@@ -185,7 +184,7 @@ def leader_with_unsaved_writes(rules: ReplicationRules, state: State) -> str:
 
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
-    """Who led last may have it, if it is not here; else, whoever is not."""
+    """The remedy: bring back the last leader if it is away, else any absent member."""
     away = [peer.name for peer in state.peers if not peer.up]
     known = state.known.term if state.known else NO_TERM
     last = lines.leader_of(rules, max(known, state.others))
@@ -200,7 +199,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
 
 
 def how_to_recover(state: State) -> str:
-    """To a state that is missing: what runs without it would write over the last one everywhere."""
+    """The remedy for a missing state. A start without it would overwrite all other copies."""
     if state.runs:
         return (
             f"`hadelect handover --force --reason WHY`: the next start brings {state.version} back"
@@ -250,11 +249,11 @@ def refuse_prepare(state: State, because: str) -> Decision:
 
 # --- Flush: a leader's last write reaches another member before the leadership ends ---
 #
-# Or REPLICATION_FLUSH_TIMEOUT is over.
+# It waits for at most REPLICATION_FLUSH_TIMEOUT.
 
 
 def on_flush(rules: ReplicationRules, state: State, asked: Flush) -> Decision:
-    # HAD asks again where we were restarted, and its leadership may have a new term by then.
+    # HAD asks again if we were restarted, and its leadership may have a new term by then.
     term = state.told.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.serial)
     state = replace(state, flushing=flushing, author=term, again_at=state.now)

@@ -1,14 +1,13 @@
-"""How old our copy may be: what a start on it, now, could lose.
+"""The lag of our copy: how much a start on it could lose now.
 
-Law 1: at `verified_at` (of our own clock) all of the leader's live state was in what we hold.
-Law 2: the age grows while another member leads, and stands still while nobody does: nobody writes
-       then. A winner that has not started its controllee writes nothing, either.
-Law 3: the leader's word makes the age small. A daemon that has not followed any leader in this life
-       takes what a peer says of a version that ours contains, for as long as it hears of no
-       leadership that this peer did not know. The last leader knows best: it wrote no more than it
-       has.
-Law 4: what peers are told are ages that go on growing; `idle_ms` beside them says for how long
-       nobody has led, so that the time of one member's silence is not counted for another.
+Law 1: at `verified_at` (on our clock), the held version contained all of the leader's live state.
+Law 2: the lag grows while another member leads. It stands still without a leader, and while a new
+       leader has not started its controllee, because nothing is written then.
+Law 3: the leader's adverts reduce the lag. A daemon that has followed no leader in this run accepts
+       a peer's claim about a version that ours contains, until it learns of a leadership that this
+       peer did not know. The last leader knows best: it has all that it wrote.
+Law 4: adverts carry ages that keep growing. `idle_ms` says how long there has been no leader, so
+       that one member's silence is not counted for another.
 """
 
 from hadelect.core.frozen import replace
@@ -17,12 +16,12 @@ from hadelect.core.replication.state import LONG_AGO, Claim, Peer, ReplicationRu
 from hadelect.core.versions import Line, contains, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
-BLIND_MS = Millis(100)  # So long after a write, at the latest, a machine that lives notices it.
+BLIND_MS = Millis(100)  # A running machine notices a write within this time.
 CLAIMS_KEPT = 32
 
 
 def lag_ms(state: State) -> Millis:
-    """0 where the newest was written."""
+    """0 on the member that wrote the newest state."""
     if state.writes or wrote_newest(state) or not (state.known or state.held):
         return Millis(0)
     if state.held is None:
@@ -31,7 +30,7 @@ def lag_ms(state: State) -> Millis:
 
 
 def ended_at(state: State) -> Millis:
-    """When it was last possible that somebody wrote: now, for who has not heard of an end."""
+    """The last instant at which a leader may have written; now, if we saw no end."""
     return state.lost_at if state.ended and not state.led else state.now
 
 
@@ -40,7 +39,7 @@ def bounded(length_ms: int) -> Millis:
 
 
 def age_ms(state: State) -> Millis:
-    """What the peers are told: of what we hold. Our live files may have more than that."""
+    """The age of the held version, for adverts. Our live files may be newer."""
     if state.writes:
         return unwritten_ms(state)
     if wrote_newest(state) and is_clean(state) and not state.orphaned:
@@ -53,7 +52,7 @@ def copied_ms(state: State) -> Millis:
 
 
 def copied_at(state: State) -> Millis:
-    """All that leaders had written by then is in what we hold, for all we know."""
+    """As far as we know, the held version has all writes of leaders up to this instant."""
     vouched, at = state.vouched, state.verified_at
     if vouched is not None and vouched.knows >= state.others:
         at = max(at, vouched.at)
@@ -63,23 +62,23 @@ def copied_at(state: State) -> Millis:
 
 
 def noted_ms(state: State) -> Millis:
-    """What our next life must know: it adds the time until it begins."""
+    """The age to store for the next run, which adds the time in between."""
     return unwritten_ms(state) if state.writes else copied_ms(state)
 
 
 def unwritten_ms(state: State) -> Millis:
-    """Of a leader: since when there may be something in its live files that `held` lacks."""
+    """On a leader: the age of the oldest write that `held` may lack."""
     clean_at = noticed_at(state) if is_clean(state) else copied_at(state)
     return bounded(BLIND_MS + state.now - clean_at)
 
 
 def noticed_at(state: State) -> Millis:
-    """Whatever is not noticed yet, or at this moment, was written after that: we may have slept."""
+    """All writes before this instant have been noticed. After a freeze, that is its start."""
     return state.slept_at if state.now <= state.woke_at + BLIND_MS else state.now
 
 
 def notice_freeze(state: State, now: Millis, due: Millis) -> State:
-    """Whoever is woken much later than was due was frozen: what came meanwhile is yet to come."""
+    """A step long after `due` means that we were frozen; events of that time are still queued."""
     if now > due + BLIND_MS:
         until = Millis(state.orphaned_until + now - state.now)
         state = replace(state, slept_at=state.now, woke_at=now, orphaned_until=until)
@@ -87,12 +86,12 @@ def notice_freeze(state: State, now: Millis, due: Millis) -> State:
 
 
 def is_clean(state: State) -> bool:
-    """All that is in the live files is in what we hold."""
+    """Whether the live files are known to equal the held version."""
     return state.live.looked and not state.live.dirty
 
 
 def idle_ms(state: State) -> Millis:
-    """Since when nobody leads; also what the peers are told."""
+    """How long there has been no leader; also sent in adverts."""
     if state.led:
         return Millis(0)
     seen = state.ended and not state.orphaned
@@ -100,7 +99,7 @@ def idle_ms(state: State) -> Millis:
 
 
 def wrote_newest(state: State) -> bool:
-    """Nobody else has led since, as far as it was heard: what a later one took may be unknown."""
+    """Whether we wrote last. Any later leader may have taken versions that we do not know."""
     wrote = bool(state.author) and state.author != state.others
     return wrote and not newer(state.known, state.version) and not others_led_since(state)
 
@@ -109,13 +108,13 @@ def others_led_since(state: State) -> bool:
     return state.version is not None and state.others > state.version.term
 
 
-# --- Who leads, and who has led ---
+# --- Current and past leaders ---
 
 
 def update_leadership(state: State) -> State:
-    """Whether somebody leads, by HAD's word or that of the leader's own replication daemon.
+    """Update whether there is a leader, according to HAD or to the leader's own adverts.
 
-    A leader behind a broken link may lead on: only a HAD that knew of it can tell when it ended.
+    A leader behind a broken link may still lead. Only a HAD that knew it can tell when it ended.
     """
     adverts = [peer.advert for peer in state.peers if peer.up and peer.advert]
     other = state.told.leader is not None and not state.leads
@@ -128,16 +127,16 @@ def update_leadership(state: State) -> State:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Nobody leads for so long that whoever has what we lack cannot lead, it seems."""
+    """Whether there has been no leader for so long that no member with a newer copy can lead."""
     return not state.led and state.now >= state.lost_at + rules.young_ms
 
 
 def others_led(rules: ReplicationRules, state: State, term: Term) -> State:
-    """Somebody leads that term, or did: not we, or in a life of which nothing is left here."""
+    """Record a leadership of another member, or one of ours of which nothing is left here."""
     ours = max(state.ours, state.version.term if state.version else NO_TERM)
     if (rules.leads(term) and term <= ours) or term <= state.others or term == state.wrote:
         return state
-    # Of whose beginning we have not heard, we have not heard the end.
+    # If we missed its start, we have not seen its end either.
     return replace(state, others=term, ended=state.ended and state.led)
 
 
@@ -155,28 +154,28 @@ def on_term_mentioned(rules: ReplicationRules, state: State, term: Term) -> Stat
 
 
 def on_own_writes_lost(rules: ReplicationRules, state: State, line: Line) -> State:
-    """Of our own leadership: our store was lost, or our files, and with them what else we wrote."""
+    """If we fetched a version of our own term, we lost our store or files, and later writes."""
     if not rules.wrote(line.version):
         return state
     return replace(state, others=max(state.others, line.version.term), left_at=LONG_AGO)
 
 
 def on_advert(rules: ReplicationRules, state: State, peer: Peer, said: Advert) -> State:
-    """What a peer says of leaderships, and of the age of its copy, when it said it.
+    """Learn about leaderships and the age of a copy from an advert.
 
-    Where we were frozen, or a link held it back, that is not now.
+    Its ages are corrected for its delay: we may have been frozen, or the link slow.
     """
     late, over = extra_delay(peer, said, state.now), said.idle_ms > 0
     said = replace(said, age_ms=bounded(said.age_ms + late), idle_ms=bounded(said.idle_ms + late))
     lives = said.line is not None and said.line.version.term == state.verified_in
     if lives and state.others <= state.verified_in:
-        state = replace(state, forked_at=None)  # Who leads next goes on from that leadership.
+        state = replace(state, forked_at=None)  # The next leader continues that leadership.
     state = on_term_mentioned(rules, state, max(said.leads, said.others))
     return take_claim(adopt_end_of_leadership(rules, state, said, over=over), said, late)
 
 
 def shortest_delay(peer: Peer, said: Advert, now: Millis) -> Millis | None:
-    """The shortest way of a word of this stream; two clocks may drift apart by one per cent."""
+    """The shortest delay of an advert on this stream, allowing for 1 % of clock drift."""
     if said.sent_at is None:
         return peer.usual
     took = Millis(now - said.sent_at)
@@ -194,8 +193,9 @@ def extra_delay(peer: Peer, said: Advert, now: Millis) -> int:
 def adopt_end_of_leadership(
     rules: ReplicationRules, state: State, said: Advert, *, over: bool
 ) -> State:
-    """A peer saw the last leadership longer than we did (by more than it takes to tell); perhaps it
-    did not see it end.
+    """Adopt a peer's view if it saw the last leadership clearly longer than we did.
+
+    The peer may not have seen it end.
     """
     if state.led or state.leads or said.idle_ms >= UNKNOWN_MS:
         return state
@@ -223,7 +223,7 @@ def last_term_known(state: State) -> Term:
 
 
 def take_claim(state: State, said: Advert, late: int) -> State:
-    """A peer says how old its line is; it is worth remembering for when we have that line too."""
+    """Remember the age that a peer gives for its line; it applies once we have that line."""
     if said.line is None or state.writes:
         return state
     if said.wrote and not others_led_after(state, said):
@@ -234,7 +234,7 @@ def take_claim(state: State, said: Advert, late: int) -> State:
     if said.leads:
         highest = max([peer.advert.leads for peer in state.peers if peer.up and peer.advert])
         if said.leads < highest:
-            return state  # The other one of a split brain.
+            return state  # The older leader of a split brain.
     elif state.synced:
         return state
     knows = max(said.leads, said.others, said.line.version.term)
@@ -243,7 +243,7 @@ def take_claim(state: State, said: Advert, late: int) -> State:
 
 
 def others_led_after(state: State, said: Advert) -> bool:
-    """Somebody led after that peer, as it knows or we do. Not we, who have started nothing yet."""
+    """Whether a member led after that peer. Our own term does not count: it has not written."""
     mine = state.told.term if state.leads else NO_TERM
     led = (state.others, state.rumour[0], said.others)
     return any(said.wrote < term != mine for term in led)
@@ -255,8 +255,10 @@ def remember_claim(state: State, mine: Claim) -> State:
 
 
 def apply_claims(state: State) -> State:
-    """Apply what was claimed of versions that are in what is held. The word of the last leader
-    counts, though one before it said better: it may lead on older writes that no version has.
+    """Apply the claims about versions that `held` contains.
+
+    The last leader's claim counts even if an earlier leader gave a smaller age: its live files may
+    have older writes that no version has.
     """
     claims = (*state.claims, state.vouched) if state.vouched else state.claims
     ours = [one for one in claims if contains(state.held, one.line)]
@@ -273,7 +275,7 @@ def apply_claims(state: State) -> State:
 
 
 def on_controllee_started(state: State) -> State:
-    """Our controllee starts; on files, perhaps, that have what it wrote when it led before."""
+    """The live files may still have unsaved writes from our previous leadership."""
     at = copied = copied_at(state)
     if is_clean(state):
         at = noticed_at(state)
@@ -286,9 +288,9 @@ def on_controllee_started(state: State) -> State:
 
 
 def on_controllee_ended(state: State, before: State) -> State:
-    """Our controllee is gone. All it wrote is in the live files, and soon in what we hold.
+    """All its writes are in the live files, and will soon be in the held version.
 
-    But when it died is not known if another leads already: HAD was frozen.
+    If another member already leads, HAD was frozen, and the time of the end is unknown.
     """
     saved_at = Millis(state.now - unwritten_ms(before))
     state = replace(state, saved_at=saved_at)
@@ -298,7 +300,7 @@ def on_controllee_ended(state: State, before: State) -> State:
 
 
 def on_all_saved(state: State) -> State:
-    """What we hold has all that our last controllee left."""
+    """If the live files are clean, record that `held` has all writes of our last controllee."""
     if not is_clean(state):
         return state
     verified_at = max(state.verified_at, state.left_at)
@@ -306,8 +308,9 @@ def on_all_saved(state: State) -> State:
 
 
 def on_other_line_installed(state: State, line: Line) -> State:
-    """That line comes in place of one that it does not contain, and on which the last leader may
-    have gone on. What was said of that one is worth nothing now: who has this one knows its age.
+    """`line` replaces a line that it does not contain, and that the last leader may have used.
+
+    Claims about the old line are void. The age comes from the peers that have the new one.
     """
     words = [(peer, peer.advert) for peer in state.peers if peer.advert]
     ages = [

@@ -2,7 +2,7 @@
 
 Law 1: the newest line wins by its place (term, then sequence), never by the member that has it.
 Law 2: only a peer whose stream is up and that was heard lately counts as reachable.
-Law 3: what is about to be replaced is contained in what comes, or it is kept aside.
+Law 3: live files are kept aside unless the line that replaces them contains them.
 """
 
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from hadelect.core.vocabulary import NO_TERM, Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Line | None]]:
-    """The peers that can be asked for something now, and what each of them has."""
+    """The reachable peers, each with its line."""
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
             yield peer, peer.advert.line
@@ -35,8 +35,9 @@ def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str]
 def best(
     rules: ReplicationRules, state: State, without: tuple[Name, ...] = ()
 ) -> tuple[Line | None, Peer | None]:
-    """The newest line within reach, and from whom to get it: a leader first; None: it is ours, and
-    whole.
+    """The newest reachable line and the peer to fetch it from, preferably a leader.
+
+    The peer is None if we hold that line intact.
     """
     line, holder = state.held, None
     for peer, theirs in reachable(rules, state):
@@ -52,19 +53,19 @@ def best(
 
 
 def received_version(state: State) -> Version | None:
-    """What was fetched and is not installed yet."""
+    """The version that is fetched but not installed yet."""
     return state.received.version if state.received else None
 
 
 def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
-    """Whose term it is."""
+    """The name of that term's leader, for messages."""
     return rules.leader_of(term) or "a former member"
 
 
 def author_of(rules: ReplicationRules, line: Line | None, store: int) -> Term:
-    """The term of ours under which it was written; NO_TERM: by another.
+    """The term of the line if we wrote it, else NO_TERM.
 
-    The store that took it tells: in an earlier HAD_LIST that term may have been another member's.
+    The store number decides: in an earlier HAD_LIST that term may have been another member's.
     """
     if line is None:
         return NO_TERM
@@ -73,12 +74,12 @@ def author_of(rules: ReplicationRules, line: Line | None, store: int) -> Term:
 
 
 def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line | None:
-    """What the next version of this term goes on from.
+    """The line that the next version of this term continues; almost always the held one.
 
-    Almost always what is held. If our store was lost in the middle of a leadership, what others
-    have of that very term: a place is never given twice. If it was lost before, and we have taken
-    versions of that term since, only the numbers go on from theirs. What was started on nothing
-    goes on from nothing: so the others keep aside what they have of the state before.
+    If our store was lost during a leadership, it is the peers' line of that term, so that no
+    version number is used twice. If it was lost before and we have taken versions of that term
+    since, only the numbering continues theirs. A start without state continues no line, so the
+    peers keep their earlier state aside.
     """
     held = line = state.held if not state.emptied else None
     for _, theirs in reachable(rules, state):
@@ -95,17 +96,17 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line 
         return line
     if held.version.term == term:
         return replace(held, version=line.version)
-    # What is live went on from `held`: of what others have of that term it has the number alone.
+    # The live files continue `held`; only the number comes from the peers' line.
     return Line(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store)
 
 
 def continues(state: State, term: Term) -> bool:
-    """Whether versions of this term may follow what is held: no leader goes back."""
+    """Whether versions of this term may follow the held one: terms never decrease."""
     return state.held is None or state.held.version.term <= term
 
 
 def reason_to_set_aside(state: State, line: Line) -> str:
-    """Why what is live must be kept aside before that line replaces it; empty = nothing is lost."""
+    """Why the live files must be kept aside before `line` replaces them; empty if they need not."""
     mine = state.version
     if state.live.dirty:
         after = f"after {mine}" if mine else "before the first version"
@@ -116,7 +117,7 @@ def reason_to_set_aside(state: State, line: Line) -> str:
 
 
 def learn_version(state: State, version: Version | None) -> State:
-    """Somebody names a version."""
+    """Record a version that a peer or HAD has mentioned."""
     if not newer(version, state.known):
         return state
     return replace(state, known=version)

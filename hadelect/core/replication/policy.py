@@ -1,14 +1,15 @@
 """The replication daemon's decisions: which version is taken, offered, fetched, kept, started on.
 
-One state machine, as the election's: step(rules, state, event, now) -> (state, effects). It shares
-no state with the election: HAD tells it who leads, and it tells HAD what there is to start on.
+One state machine, like the election's: step(rules, state, event, now) -> (state, effects). The two
+share no state: HAD names the leader, and the policy reports the state of the copy. The terms are
+explained in hadelect/replication/__init__.py.
 
-1. Only the leader whose controllee was started takes versions, under its own term, one after the
-   other; what is left when it ends is made a version by the same member.
-2. A copy is replaced only by a newer line, only while no controllee may run on it (the lock), and
-   what the newer line does not contain is kept aside.
-3. A winner starts on the newest line within reach; on less only within REPLICATION_MAX_LAG, and on
-   nothing, where there was something, only with consent.
+1. Only a leader whose controllee was started takes versions, one at a time, under its own term.
+   When the leadership ends, the same member makes a version of the last writes.
+2. A copy is replaced only by a newer line, and only while no controllee may run on it (the lock).
+   Changes that the newer line lacks are kept aside.
+3. A new leader starts on the newest reachable line. It needs an operator's consent to lose more
+   than REPLICATION_MAX_LAG, or to start without a state that once existed.
 """
 
 from typing import assert_never
@@ -71,7 +72,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name
 
 
 def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
-    """A life begins, with what the last one left on the disk."""
+    """The first state of a run, from the store and the note of the previous run."""
     held, received = found.held, found.received
     author = lines.author_of(rules, held, found.store)
     state = State(
@@ -99,7 +100,7 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 
 
 def go_on(rules: ReplicationRules, state: State) -> Decision:
-    """What the errands of HAD need, what is to be done with the files, and what is to be said."""
+    """After each event: continue HAD's requests, begin the next work, send reports."""
     done = had_requests.continue_prepare(rules, state)
     done = done.then(lambda s: had_requests.continue_flush(rules, s))
     return done.then(lambda s: work.begin_next(rules, s)).then(
@@ -176,7 +177,7 @@ def on_had_gone(rules: ReplicationRules, state: State) -> Decision:
 
 
 def on_controllee_started(rules: ReplicationRules, state: State) -> Decision:
-    """A controllee runs on the live files: from here on they are the truth."""
+    """A controllee runs on the live files, so they are authoritative from now on."""
     term = state.told.term
     state = lag.on_controllee_started(state)
     lost = newer(state.known, state.version) and state.known != state.given_up
@@ -185,7 +186,7 @@ def on_controllee_started(rules: ReplicationRules, state: State) -> Decision:
         state,
         author=term,
         wrote=term,
-        flushing=flushing,  # The same tree under a new title.
+        flushing=flushing,  # The same controllee under a new term.
         given_up=None,
         synced=True,
         received=None,
@@ -206,10 +207,10 @@ def on_controllee_started(rules: ReplicationRules, state: State) -> Decision:
 
 
 def on_leadership_ended(rules: ReplicationRules, state: State, before: State) -> Decision:
-    """It leads no more. What its controllee wrote last may be in no version yet."""
+    """The last writes of our controllee may be in no version yet."""
     live = state.live
     if not before.flushed:
-        # What is being read now was read before the end.
+        # A running snapshot may have read the files before the last write.
         looked = lines.continues(state, state.author)
         live = Live(looked=looked, dirty=True, due=True, touched=True)
     state = lag.on_all_saved(lag.on_controllee_ended(replace(state, live=live, emptied=""), before))
@@ -229,7 +230,7 @@ def on_changed(state: State, event: Changed) -> State:
     live = state.live
     if state.writes and lag.is_clean(state):
         state = replace(state, verified_at=lag.noticed_at(state))
-    # Nobody should write to a copy: it is compared, exactly, before anything starts on it.
+    # A standby's files should not change: compare them fully before any start.
     looked = live.looked and state.writes
     due = live.due or event.settled
     live = replace(live, looked=looked, dirty=True, due=due, touched=True)
@@ -240,12 +241,12 @@ def on_changed(state: State, event: Changed) -> State:
 
 
 def lag_at(state: State, now: Millis) -> Millis:
-    """How old the copy is at this moment: what was reported is from the last step that said it."""
+    """The lag at this moment; the reported one is from an earlier step."""
     return lag.lag_ms(replace(state, now=now))
 
 
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
-    """When something is to be done although nothing happens."""
+    """When the next Tick is due."""
     due: list[int] = [state.beat_due, state.report_due, state.look_due, state.again_at]
     due += [state.began + rules.young_ms, state.orphaned_until]
     due += [peer.avoid_until for peer in state.peers]
@@ -262,7 +263,7 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
 
 
 def on_peer_up(state: State, event: PeerUp) -> Decision:
-    """A new stream: nothing that was said on an older one counts."""
+    """A new stream: forget the adverts of the old one."""
     if state.peer(event.name) is None:
         return Decision(state)
     peer = Peer(event.name, up=True, heard_at=state.now, owed=True)
@@ -283,7 +284,7 @@ def on_advert(rules: ReplicationRules, state: State, event: Heard) -> Decision:
     if peer is None or not peer.up:
         return Decision(state)
     before = peer.advert
-    if before is None or before.line != said.line:  # What it failed to give was another version.
+    if before is None or before.line != said.line:  # The failed fetch was of another version.
         peer = replace(peer, avoid_until=LONG_AGO)
     asked = max(peer.asked, said.asks)
     peer = replace(
@@ -301,7 +302,7 @@ def on_advert(rules: ReplicationRules, state: State, event: Heard) -> Decision:
 
 
 def report_conflicting_state(state: State, name: Name, before: Advert | None) -> Decision:
-    """Another content at the place of ours: a store was lost, and what it knew with it."""
+    """Warn if a peer has our version number with other content: a store was lost."""
     peer = state.peer(name)
     assert peer is not None
     assert peer.advert is not None
@@ -312,7 +313,7 @@ def report_conflicting_state(state: State, name: Name, before: Advert | None) ->
         return Decision(state)
     words = f"{name} has another state {line.version} than ours: a store was lost or tampered with"
     told = Emit(Matter.CONFLICT, words, line.version, warning=True)
-    if peer.advert.leads and not state.writes:  # What is here is kept aside before it goes.
+    if peer.advert.leads and not state.writes:  # Keep our files aside when they are replaced.
         live = replace(state.live, dirty=True)
         state = replace(state, live=live, author=NO_TERM)
     return Decision(state, (told,))
@@ -345,7 +346,7 @@ def on_ask_restore(rules: ReplicationRules, state: State, asked: AskRestore) -> 
 
 
 def restore_refusal(rules: ReplicationRules, state: State) -> str:
-    """Empty: the next version is ours to take."""
+    """Why a restore is refused; empty if we may take the next version."""
     stop = "stop the HADs of all members (leave the replication daemons), restore, start them again"
     if state.restoring is not None or state.preparing is not None or state.flushing is not None:
         return "other work on the state is under way here: try again in a moment"
@@ -366,7 +367,7 @@ def restore_refusal(rules: ReplicationRules, state: State) -> str:
 
 
 def drop_waiting_restore(state: State) -> Decision:
-    """A restore that has not begun is over: later it would undo what is written from now on."""
+    """Fail a restore that has not begun: later it would undo the controllee's writes."""
     if state.restoring is None or isinstance(state.work, Restore):
         return Decision(state)
     return on_restore_failed(state, "a controllee was started before it could begin")
@@ -378,7 +379,7 @@ def on_restored(state: State, line: Line) -> Decision:
     words = f"{asked.version} is restored, as {line.version}: {asked.because}"
     told = Emit(Matter.OPERATOR, words, line.version, warning=True)
     answer = Answer(asked.id, ok=True, text=words)
-    # What was started meanwhile, on what was just restored, makes it its own.
+    # A controllee that has started meanwhile is the author.
     author = state.author if state.writes else line.version.term
     state = replace(state, restoring=None, author=author)
     return Decision(state, (told, answer))
@@ -401,7 +402,7 @@ Result = Looked | Marked | Snapped | Fetched | Installed | Restored | Failed
 def on_result(rules: ReplicationRules, state: State, event: Result) -> Decision:
     work = state.work
     if work is None or work.id != event.id:
-        return Decision(state)  # Of nobody's question.
+        return Decision(state)  # Not the answer to the running work.
     state = replace(state, work=None)
     if isinstance(event, Failed):
         return on_failed(rules, state, work, event)
@@ -430,7 +431,7 @@ def on_result(rules: ReplicationRules, state: State, event: Result) -> Decision:
 def on_looked(rules: ReplicationRules, state: State, event: Looked) -> Decision:
     old = state.live
     dirty, due = event.dirty or old.touched, event.dirty or old.due
-    # What somebody wrote where all was gone is not what was there: that comes back first.
+    # Files written after the state vanished do not replace it: it still counts as missing.
     still = old.missing if event.dirty and not (state.writes or state.torn) else ""
     live = Live(looked=True, dirty=dirty, due=due, missing=event.missing or still)
     again = Millis(state.now + rules.interval_ms)
@@ -448,7 +449,7 @@ def on_snapped(rules: ReplicationRules, state: State, work: Snapshot, event: Sna
     )
     if state.writes:
         state = replace(state, verified_at=since if live.touched else lag.noticed_at(state))
-    else:  # It was all there before.
+    else:  # All writes came before the snapshot.
         state = lag.on_all_saved(state)
     if state.preparing is not None:
         state = replace(state, preparing=replace(state.preparing, snapped=True))
@@ -466,7 +467,7 @@ def emit_version(line: Line) -> Emit:
 
 
 def warn_of_lost_state(state: State, line: Line) -> tuple[Emit, ...]:
-    """All was gone under a controllee, which writes on: nobody can tell whether that was meant."""
+    """Warn if the state vanished and the controllee wrote a new one: that may be an accident."""
     if not state.live.missing or state.emptied:
         return ()
     words = (
@@ -485,7 +486,7 @@ def mark_clean(state: State) -> State:
 
 
 def on_fetched(state: State, work: Fetch) -> State:
-    """What cannot be put together here any more is no reason to wait with what is whole."""
+    """If the held version is damaged, install the fetched one without waiting for the backoff."""
     source = state.peer(work.source)
     again_at = state.now if state.torn else state.again_at
     state = replace(state, received=work.line, again_at=again_at)
@@ -507,7 +508,7 @@ def on_installed(
             f" the state is {work.line.version} now"
         )
         told = (Emit(Matter.CONFLICT, words, work.line.version, warning=True), *told)
-    # A controllee that was started meanwhile, on what we just installed, makes it its own.
+    # A controllee that has started meanwhile is the author.
     author = state.told.term if state.writes else NO_TERM
     wrote = state.live.touched
     live = Live(looked=state.writes or not wrote, dirty=wrote, due=wrote)
@@ -551,7 +552,7 @@ def on_failed(rules: ReplicationRules, state: State, work: Work, event: Failed) 
 
 
 def on_incomplete_state(state: State, line: Line) -> State:
-    """It is not whole on this disk (any more), be it received or held."""
+    """The received or held version is no longer complete on this disk."""
     received = None if line == state.received else state.received
     return replace(state, received=received, torn=state.torn or line == state.held)
 
@@ -568,9 +569,7 @@ VERBS: dict[type[Work], str] = {
 def after_failed_preparation(
     state: State, preparing: Preparing, work: Work, event: Failed
 ) -> State:
-    """Live files that cannot be made a version may be good enough to start on: if they are there,
-    which nobody has looked at yet.
-    """
+    """A failed snapshot does not prevent a start, but a Look must confirm that the files exist."""
     if not isinstance(work, Snapshot):
         return replace(state, preparing=replace(preparing, broken=event.because))
     looked = event.failure is Failure.EMPTY
@@ -579,12 +578,12 @@ def after_failed_preparation(
 
 
 def same_words(one: str, other: str) -> bool:
-    """The same words, whatever their numbers: what is told again and again is told once."""
+    """Compare two messages without their digits, so that a repeated error is reported once."""
     return one.translate(NO_DIGITS) == other.translate(NO_DIGITS)
 
 
 def on_fetch_failed(rules: ReplicationRules, state: State, work: Fetch, event: Failed) -> Decision:
-    """Another holder is next; this one later."""
+    """Try another peer next, and this one after a backoff."""
     source = state.peer(work.source)
     if source is None:  # It was removed from the pool meanwhile.
         return Decision(state)

@@ -1,10 +1,9 @@
-"""What is reported, and when: to the peers, to HAD, and to our own next life.
+"""Reports to the peers, to HAD, and to our own next run.
 
-1. An advert goes to all when it says something new, and as a heartbeat; to a peer that asked, at
-   once.
-2. HAD hears at once whether it may start here, and every second how old the copy is.
-3. What must survive a restart is written down now and then: our next life takes the age of its copy
-   from it, and must not be told that it is younger than it is.
+1. An advert goes to all peers when it changes and as a heartbeat, and at once to a peer that asked.
+2. HAD learns at once whether it may start here, and every second how old the copy is.
+3. A note is stored periodically. The next run takes the age of its copy from it, so the note must
+   never understate the age.
 """
 
 from hadelect.core.frozen import replace
@@ -22,11 +21,11 @@ def send_reports(rules: ReplicationRules, state: State) -> Decision:
     return done.then(lambda s: report(rules, s)).then(lambda s: note(rules, s))
 
 
-# --- to the peers ---
+# --- To the peers ---
 
 
 def announce(rules: ReplicationRules, state: State) -> Decision:
-    new = state.orphaned and state.now < state.began + rules.young_ms  # HAD speaks soon.
+    new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
     sure = state.live.looked and not (work.has_unsaved_writes(state) or state.writes or new)
     said = Advert(
         line=state.held,
@@ -52,7 +51,7 @@ def announce(rules: ReplicationRules, state: State) -> Decision:
     return Decision(replace(state, peers=peers), effects)
 
 
-# --- to HAD ---
+# --- To HAD ---
 
 
 def report(rules: ReplicationRules, state: State) -> Decision:
@@ -69,7 +68,7 @@ def report(rules: ReplicationRules, state: State) -> Decision:
 
 
 def age_is_due(state: State, replica: Replica) -> bool:
-    """HAD lets it grow while somebody leads; it must hear at which age it stands still."""
+    """HAD extrapolates the lag while there is a leader, so it must learn where the lag stops."""
     if state.led and not state.writes:
         return state.now >= state.report_due
     stopped = state.now == state.lost_at
@@ -77,10 +76,10 @@ def age_is_due(state: State, replica: Replica) -> bool:
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Whether a controllee could start here now; if not: what a human should know, or ""."""
+    """Whether a controllee could start here now, and the problem to show, if any."""
     ready, problem = judge_start(rules, state)
     if not state.writes and (state.consent.loss or state.consent.empty):
-        return ready, ""  # A human knows, and wants a start.
+        return ready, ""  # An operator knows the problem and wants a start.
     return ready, problem
 
 
@@ -95,7 +94,7 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def missing_problem(state: State) -> str:
-    """The way out is named when all has been tried."""
+    """Names the remedy only when nothing is left to try."""
     hint = f"; {how_to_recover(state)}" if state.runs or state.failures >= work.TRIES else ""
     return f"the state is missing: {state.live.missing}{hint}"
 
@@ -113,9 +112,9 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     line, holder = lines.best(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = lag.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return False, "" if lost else unfetched(state)  # Somebody has to lead.
+        return False, "" if lost else unfetched(state)  # Some member has to lead.
     lacks = newer(state.known, line.version if line else None)
-    if state.held is None:  # Who is not heard may have what we never had, or have forgotten.
+    if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return not lacks and all_heard(rules, state), ""
     if lag.too_old(rules, state):
         return False, stale(state, lacks=lacks) + way_out(state)
@@ -124,7 +123,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def is_needed(state: State, peer: Peer) -> bool:
-    """It has something newer, or what is not whole here any more."""
+    """Whether the peer has a newer version, or the one that is damaged here."""
     line = peer.advert.line if peer.advert else None
     mends = state.torn and line == state.held
     return line is not None and (mends or newer(line.version, state.version))
@@ -145,14 +144,14 @@ def stale(state: State, *, lacks: bool) -> str:
 
 
 def way_out(state: State) -> str:
-    """The way out, where nobody leads who could mend it."""
+    """The remedy, if there is no leader that could update our copy."""
     if state.led:
         return ""
     return f"; bring back who had the newest, or give it up: {ACCEPT} --accept-loss --reason WHY`"
 
 
 def has_heard_enough(rules: ReplicationRules, state: State) -> bool:
-    """Everybody who may know something newer was heard, or had the time to speak."""
+    """Whether all peers have answered, or have had enough time."""
     return state.now >= state.began + rules.young_ms or all_heard(rules, state)
 
 
@@ -160,13 +159,13 @@ def all_heard(rules: ReplicationRules, state: State) -> bool:
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
 
-# --- to our next life ---
+# --- To our next run ---
 
 
 def note(rules: ReplicationRules, state: State) -> Decision:
     lacking = state.known if newer(state.known, state.version) else None
     noted = (lacking, state.others, lag.copied_ms(state) < UNKNOWN_MS)
-    led = state.others != state.noted[1]  # Seldom, and the next life must not believe it was ours.
+    led = state.others != state.noted[1]  # Rare; the next run must not think that we led last.
     news = led or (noted != state.noted and state.now >= state.note_due)
     if not news and state.now < state.note_due + rules.note_ms:
         return Decision(state)

@@ -15,23 +15,23 @@ from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
 @dataclass(frozen=True)
 class ReplicationRules:
-    """Lengths in milliseconds; configured unless said otherwise."""
+    """Durations are in milliseconds."""
 
     me: Name  # The HAD_LIST entry of this machine: daemons know each other by their members' names.
     members: tuple[Name, ...]  # Of the pool, in their order; witnesses have no state.
     seats: tuple[int, ...] = ()  # Of each member, as in PoolSettings; empty = as in `members`.
-    interval_ms: Millis = Millis(300_000)  # REPLICATION_INTERVAL: everything is looked at.
+    interval_ms: Millis = Millis(300_000)  # REPLICATION_INTERVAL: between full comparisons.
     max_lag_ms: Millis = Millis(300_000)  # REPLICATION_MAX_LAG: more is lost only with consent.
     flush_ms: Millis = Millis(30_000)  # REPLICATION_FLUSH_TIMEOUT.
 
     # Fixed by the protocol.
-    beat_ms: Millis = Millis(500)  # Between two words of a leader …
-    slow_beat_ms: Millis = Millis(1_000)  # … and of everybody else; of a report while a lag runs.
+    beat_ms: Millis = Millis(500)  # Between two adverts of a leader.
+    slow_beat_ms: Millis = Millis(1_000)  # Between two adverts of others, or two lag reports.
     silent_ms: Millis = Millis(3_000)  # A peer not heard for so long is out of reach.
-    patience_ms: Millis = Millis(2_000)  # How long a winner waits for peers that are still looking.
-    note_ms: Millis = Millis(10_000)  # What must survive a restart is written down so often.
+    patience_ms: Millis = Millis(2_000)  # How long a new leader waits for its peers' answers.
+    note_ms: Millis = Millis(10_000)  # Between two notes for the next run.
     young_ms: Millis = Millis(5_000)  # A new daemon waits so long for all its peers to be heard.
-    soon_ms: Millis = Millis(10_000)  # After a start everything is looked at, once.
+    soon_ms: Millis = Millis(10_000)  # From a controllee's start to one full comparison.
     retry_ms: Millis = Millis(500)  # After a failure; doubles …
     retry_longest_ms: Millis = Millis(10_000)  # … up to this.
 
@@ -50,7 +50,7 @@ class ReplicationRules:
         return next(seat for seat, name in self._by_seat.items() if name == self.me)
 
     def leader_of(self, term: Term) -> Name | None:
-        """Whose term it is: its remainder names the only member that may lead it."""
+        """The only member that may lead this term, given by the term's remainder."""
         return self._by_seat.get(term % TERM_STRIDE)
 
     def wrote(self, version: Version) -> bool:
@@ -77,57 +77,55 @@ class Peer:
     up: bool = False  # Its stream is open.
     trouble: str = "not reached yet"  # Why it is not.
     heard_at: Millis = LONG_AGO  # Or since when its stream is open, if it has said nothing yet.
-    usual: Millis | None = (
-        None  # From `sent_at` to its arrival, of the fastest word on this stream.
-    )
+    usual: Millis | None = None  # The shortest time from `sent_at` to arrival on this stream.
     advert: Advert | None = None  # None: nothing yet on this stream.
     asked: int = 0  # The highest `asks` that we had from it on this stream.
-    owed: bool = False  # An advert, at once.
+    owed: bool = False  # It must get an advert at once.
     avoid_until: Millis = LONG_AGO  # Nothing is fetched from it before then …
     failures: int = 0  # … because so many transfers in a row failed …
-    because: str = ""  # … the first of them in these words.
+    because: str = ""  # … the first of them with this message.
 
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """What is known of the files at STATE_FILE's own paths."""
+    """Our knowledge of the live files."""
 
-    looked: bool = False  # Compared exactly since this life began or somebody wrote to a copy.
+    looked: bool = False  # Compared fully in this run, and after the last write on a standby.
     dirty: bool = False  # They differ from `held`, or may.
     due: bool = False  # It is time for a snapshot.
     touched: bool = False  # Written to since the work under way began.
-    missing: str = ""  # What is missing or empty where it once existed.
+    missing: str = ""  # A message if files that once existed are missing or empty.
 
 
 @dataclass(frozen=True, slots=True)
 class Preparing:
-    """HAD's winner waits for its state."""
+    """A running Prepare: the new leader waits for its state."""
 
     id: int
-    ask: int  # Our question to the peers.
-    until: Millis  # Who has not answered by then is not waited for.
-    before: int = 0  # The last work that was begun before: it is tried again.
-    without: tuple[Name, ...] = ()  # Who failed to give what it has …
+    ask: int  # The value of `asks` that the peers must echo.
+    until: Millis  # The deadline for their answers.
+    before: int = 0  # The id of the last earlier work; if that fails, it is retried.
+    without: tuple[Name, ...] = ()  # The peers from which a fetch failed …
     because: str = ""  # … the last of them for this reason.
-    broken: str = ""  # Why our own store could not give back what it held.
-    snapped: bool = False  # What the last controllee left is a version now, or cannot be one.
+    broken: str = ""  # Why our own store could not restore the held version.
+    snapped: bool = False  # The snapshot of the last controllee's writes is done, or failed.
 
 
 @dataclass(frozen=True, slots=True)
 class Flushing:
-    """HAD's leader waits until its last write is elsewhere."""
+    """A running Flush: the leader waits until another member has its last writes."""
 
     id: int
     term: Term
     successor: Name | None
     since: Millis
-    before: int  # The last work that was begun before: it may lack the last write.
+    before: int  # The id of the last earlier work, which may lack the last write.
     snapped: bool = False  # The last write is in `held`.
 
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """What an operator accepts at the next start here, and why; empty = not."""
+    """An operator's reasons to accept a loss or an empty state at the next start; or empty."""
 
     loss: str = ""
     empty: str = ""
@@ -135,34 +133,35 @@ class Consent:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A word of a peer: the leader's live files were all in `line` then (of our clock)."""
+    """A peer's statement that `line` had all of the leader's state at `at` (on our clock)."""
 
     line: Line
     at: Millis
-    knows: Term  # The highest that it knew to have led.
+    knows: Term  # The highest term that the peer knew to have had a leader.
     leader: bool  # It led when it said so.
 
 
 @dataclass(frozen=True, slots=True)
 class State:
     now: Millis  # Of the last step.
-    began: Millis  # When this life began.
+    began: Millis  # When this run began.
     peers: tuple[Peer, ...]
-    held: Line | None = None  # What the live files hold, or held before they were written to.
-    torn: bool = False  # What is held cannot be put together from this disk any more.
+    held: Line | None = None  # The last version installed in the live files or taken of them.
+    torn: bool = False  # The held version can no longer be rebuilt from this disk.
     known: Version | None = None  # The newest version ever heard of.
-    author: Term = NO_TERM  # The live files were last written under this term of ours: …
-    # … they are the truth, and what is dirty in them is our next version. NO_TERM: they are a copy.
+    # Our term in which the live files were last written. They are then authoritative, and their
+    # changes are our next version. NO_TERM: they are a copy.
+    author: Term = NO_TERM
     wrote: Term = NO_TERM  # Our last leadership, if all that we wrote in it is still here.
-    told: Told = Told(None)  # HAD's last word.
-    named: bool = False  # HAD has named a leader since it is there: it sees the end of one.
+    told: Told = Told(None)  # HAD's last message.
+    named: bool = False  # HAD has named a leader since it connected, so it will see its end.
     flushed: bool = False  # The controllee is dead, and its last write is in `held`.
     live: Live = Live()
     received: Line | None = None  # Fetched, not installed yet.
-    work: Work | None = None  # What is being done …
-    since: Millis = LONG_AGO  # … since then; …
-    unwanted: bool = False  # … it was cancelled.
-    serial: int = 0  # Numbers the work of this life.
+    work: Work | None = None  # The running work.
+    since: Millis = LONG_AGO  # When it began.
+    unwanted: bool = False  # It was cancelled.
+    serial: int = 0  # The id of the last work of this run.
     again_at: Millis = LONG_AGO  # No work on our own files before then …
     failures: int = 0  # … because so many pieces in a row failed, …
     trouble: str = ""  # … for this reason.
@@ -171,37 +170,39 @@ class State:
     preparing: Preparing | None = None
     flushing: Flushing | None = None
     consent: Consent = Consent()
-    emptied: str = ""  # Used: what runs was started on nothing, for this reason.
-    given_up: Version | None = None  # The last Prepare was answered without it, and said so.
+    emptied: str = ""  # The reason of the consent, if the controllee was started without state.
+    given_up: Version | None = None  # The last Prepare reported this version as lost.
     restoring: AskRestore | None = None  # Is answered when it is done.
     asks: int = 0  # Counts our questions to the peers.
     verified_at: Millis = LONG_AGO  # The leader's live state was in our `held` then.
-    verified_in: Term = NO_TERM  # By the word of that leadership: a later one's may be worse.
-    forked_at: Millis | None = None  # Our last leadership went on from a copy of that age, and …
-    # … nobody is known to have any of it: who led after us may have gone on from before.
+    verified_in: Term = NO_TERM  # The term whose leader said so; a later one may correct it.
+    # Our last leadership started on a copy of this instant, and no peer is known to have any of its
+    # versions. So a later leader may have continued the state from before it.
+    forked_at: Millis | None = None
     saved_at: Millis = LONG_AGO  # All that our own controllees wrote by then is in `held`.
-    orphaned_until: Millis = LONG_AGO  # HAD has not spoken yet, or is gone: it may lead on here, …
-    # … and come again until then.
+    # HAD is not connected. This member may still lead, and HAD may come back until this instant.
+    orphaned_until: Millis = LONG_AGO
     left_at: Millis = LONG_AGO  # Our last controllee was gone then, and nobody led after it.
     slept_at: Millis = LONG_AGO  # We were frozen after that, …
     woke_at: Millis = LONG_AGO  # … until then.
-    led: bool = False  # Somebody leads the pool and may write, …
-    lost_at: Millis = LONG_AGO  # … or nobody does since then: the lag stands still, …
-    ended: bool = False  # … and that is more than when this life began.
-    others: Term = NO_TERM  # The highest term that another member leads, or has led; or we, …
-    # … in a life that is lost with our store.
+    led: bool = False  # The pool has a leader that may write.
+    lost_at: Millis = LONG_AGO  # Otherwise: since when it has none. The lag stands still.
+    ended: bool = False  # `lost_at` is a known end of a leadership, not just this run's start.
+    # The highest term that another member leads or has led, or that we led before our store was
+    # lost.
+    others: Term = NO_TERM
     rumour: tuple[Term, Millis] = (NO_TERM, LONG_AGO)  # A term of ours that peers know, since when.
-    ours: Term = NO_TERM  # The highest that we were told to lead in this life.
-    synced: bool = False  # This life has followed a leader, or led: nothing was slept through.
-    claims: tuple[Claim, ...] = ()  # What we were told of versions that we may yet install.
-    vouched: Claim | None = None  # The best word of who does not lead, of what is in `held`.
+    ours: Term = NO_TERM  # The highest that we were told to lead in this run.
+    synced: bool = False  # This run has followed a leader, or led, so it has missed nothing.
+    claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
+    vouched: Claim | None = None  # The best claim of a non-leader about a version in `held`.
     beat_due: Millis = LONG_AGO
     report_due: Millis = LONG_AGO
     note_due: Millis = LONG_AGO
-    announced: Advert | None = None  # Last, but for what each peer is told of its own question.
+    announced: Advert | None = None  # The last advert, without ages and `echoes`.
     reported: Replica | None = None
-    noted: tuple[Version | None, Term, bool] = (None, NO_TERM, False)  # What our next life …
-    # … will know: what is lacking, who has led, whether the copy's age is known.
+    # The last note: the version that we lack, `others`, and whether the copy's age is known.
+    noted: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
     refused: str = ""  # Why the last Prepare of this leadership failed: said once.
 
     @property
@@ -210,22 +211,22 @@ class State:
 
     @property
     def writes(self) -> bool:
-        """A controllee was started on the live files in the leadership in force."""
+        """A controllee was started on the live files in the current leadership."""
         return self.told.leads and self.told.started
 
     @property
     def runs(self) -> bool:
-        """That controllee lives, for all that HAD says: it asks for no state to start it on."""
+        """That controllee still runs, as far as we know: HAD is not preparing a restart."""
         return self.writes and self.preparing is None and not self.refused
 
     @property
     def orphaned(self) -> bool:
-        """What is live may still be the truth, and be written to, though HAD does not say so."""
+        """HAD is away, but a controllee may still write to the live files."""
         return self.now < self.orphaned_until
 
     @property
     def accepts_empty(self) -> str:
-        """Why nothing is good enough for what runs, or is about to; empty = it is not."""
+        """The operator's reason why the controllee may run without state; empty if it may not."""
         return self.emptied or self.consent.empty
 
     @property
@@ -246,6 +247,6 @@ class Decision:
     effects: tuple[Effect, ...] = ()
 
     def then(self, go_on: Callable[[State], "Decision"]) -> "Decision":
-        """What is decided next, after this."""
+        """Chain the next decision to this one."""
         after = go_on(self.state)
         return Decision(after.state, self.effects + after.effects) if self.effects else after

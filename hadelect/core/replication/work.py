@@ -1,13 +1,12 @@
-"""The next piece of work on the files: one at a time.
+"""Chooses the next piece of work on the files, one at a time.
 
-A leader whose controllee runs takes versions. A winner whose controllee waits prepares
-(had_requests.py). Every other member brings its copy up to date:
+A leader whose controllee runs takes versions. A new leader prepares the start (had_requests.py).
+Every other member brings its copy up to date:
 
-1. look at its files, exactly, once a life and every REPLICATION_INTERVAL;
-2. make a version of what its own controllee wrote last: no other member can;
-3. fetch what is newer, install it, keep aside what that does not contain;
-4. install once more what it holds, if somebody damaged the copy; if it is not whole on this disk
-   any more, as others have it.
+1. Compare all files, once per run and every REPLICATION_INTERVAL.
+2. Make a version of its own controllee's last writes; no other member can.
+3. Fetch and install a newer version, and keep aside the changes that it lacks.
+4. Reinstall the held version if the copy was damaged; fetch it if this disk has lost parts of it.
 """
 
 from collections.abc import Callable
@@ -30,21 +29,21 @@ from hadelect.core.vocabulary import Millis, Name
 
 Make = Callable[[int], Work]
 
-MOST_ASIDES = 3  # In one REPLICATION_INTERVAL: who writes to a copy again and again fills no disk.
-TRIES = 3  # Of a last version of what nobody may be able to read, before it is kept aside unread.
+MOST_ASIDES = 3  # Per REPLICATION_INTERVAL, so that writes on a standby cannot fill the disk.
+TRIES = 3  # Attempts; after so many failed last snapshots the files are kept aside instead.
 
 
 def begin(state: State, make: Make) -> Decision:
-    """Of a piece of work, under the next number."""
+    """Begin a piece of work under the next id."""
     number = state.serial + 1
     work = make(number)
-    # A write that was told and has not settled may go on: what is read now is not the end of it.
+    # A write that has not settled may continue while the files are read.
     touched = state.live.dirty and not state.live.due
     live = replace(state.live, touched=touched)
     if isinstance(work, Snapshot | Look):
         live = replace(live, due=False)
     if isinstance(work, Fetch):
-        state = replace(state, received=None)  # There is room for one.
+        state = replace(state, received=None)  # The shadow holds only one version.
     state = replace(state, serial=number, work=work, since=state.now, unwanted=False, live=live)
     return Decision(state, (work,))
 
@@ -58,7 +57,7 @@ def begin_next(rules: ReplicationRules, state: State) -> Decision:
 
 
 def cancel_unwanted_fetch(state: State) -> Decision:
-    """A leader has no use for what others have, unless it lost its own."""
+    """A leader needs no fetch, unless its own state is damaged."""
     if state.unwanted or state.torn or not state.writes or not isinstance(state.work, Fetch):
         return Decision(state)
     return cancel(state)
@@ -83,14 +82,14 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
     return own or fetch_newer(rules, state)
 
 
-# --- a leader's versions ---
+# --- A leader's versions ---
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
     term = state.told.term
     if not lines.continues(state, term):
         return None
-    if state.emptied:  # What is held is not what runs was started on.
+    if state.emptied:  # The controllee was not started on the held version.
         return snapshot(rules, state, full=True)
     full = state.held is None or state.now >= state.look_due
     take = full or state.live.due
@@ -98,7 +97,7 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def mark(rules: ReplicationRules, state: State) -> Make | None:
-    """The first version of a leadership, or after what others have of an earlier life of it."""
+    """The first version of a leadership, or the first after those of an earlier run in it."""
     term = state.author
     onto = lines.line_to_continue(rules, state, term)
     if state.held is None or onto is None or state.emptied or state.failures:
@@ -114,11 +113,11 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make:
-    """The controllee is dead: what it left, exactly."""
+    """The controllee has ended: take a full snapshot of its files."""
     return mark(rules, state) or snapshot(rules, state, full=True)
 
 
-# --- a copy ---
+# --- A copy ---
 
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
@@ -134,7 +133,7 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def has_unsaved_writes(state: State) -> bool:
-    """Our own controllee wrote what no version has yet, and no later leader's is here instead."""
+    """Whether our controllee's last writes are in no version, and no later leader's has come."""
     live, got = state.live, state.received
     overtaken = got is not None and got.version.term > state.author
     ours = bool(state.author) and lines.continues(state, state.author) and not overtaken
@@ -145,8 +144,8 @@ def install(
     rules: ReplicationRules, state: State, line: Line, *, bounded: bool = True
 ) -> Make | None:
     aside = lines.reason_to_set_aside(state, line)
-    truth = state.orphaned and not state.live.missing  # A leader may be about to go on from it.
-    again = state.live.dirty and too_many_asides(rules, state)  # Not what a lost line left.
+    truth = state.orphaned and not state.live.missing  # A leader may be about to continue on them.
+    again = state.live.dirty and too_many_asides(rules, state)  # A lost line is always kept.
     if aside and bounded and (truth or again):
         return None
     return lambda number: Install(number, line, aside)
@@ -158,7 +157,7 @@ def too_many_asides(rules: ReplicationRules, state: State) -> bool:
 
 
 def repair(rules: ReplicationRules, state: State) -> Make | None:
-    """What is held once more: it is missing, or somebody wrote to a copy while another leads."""
+    """Reinstall the held version if files are missing, or were written while another leads."""
     damaged = state.live.missing or (state.live.dirty and state.led and not state.author)
     line, holder = lines.best(rules, state)
     if line is None or holder is not None or not damaged:
@@ -179,7 +178,7 @@ def fetch(source: Name, line: Line) -> Make:
     return lambda number: Fetch(number, source, line)
 
 
-# --- an operator's ---
+# --- An operator's restore ---
 
 
 def restoring(rules: ReplicationRules, state: State) -> Make:
@@ -191,5 +190,5 @@ def restoring(rules: ReplicationRules, state: State) -> Make:
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:
-    """After that many failures in a row."""
+    """The wait after so many failures in a row."""
     return Millis(min(rules.retry_ms << min(failures - 1, 16), rules.retry_longest_ms))
