@@ -1,12 +1,32 @@
-"""The replication daemon: the controllee's state, whole and newest, on every member.
+"""The replication daemon: keeps a complete, current copy of the controllee's state on every member.
 
-What is offered, fetched and installed is decided in hadelect/core/replication; here it is done.
+hadelect/core/replication decides which version is taken, fetched and installed. This package
+carries the decisions out.
 
-    process, daemon             the process; one daemon, put together of its parts
-    driver, files               the event loop; the work on files that the policy asks for
-    local_had, state_service    what HAD and operators ask
+    __main__, daemon            the process; one daemon, put together from its parts
+    driver                      feeds events to the policy and carries out its effects
+    local_had, state_service    requests of HAD and of operators
     peers, transfer, wire       the other replication daemons
-    store                       turns files into versions and back, with the help of
-      snapshot, incoming, switch    make a version: from live files, from a peer; make it live
-      shadow, blocks, catalog       keep versions: the second copy, older blocks, what is where
+    json_files, metrics         notes for the next run; Prometheus
+    store, store_parts          turns files into versions and back, with the help of:
+      snapshot, incoming        make a version from the live files, or from a peer
+      switch                    makes a version live
+      shadow, blocks, catalog   keep versions: the second copy, older blocks, the index
+      manifest, errors          entries and their digests; the store's exceptions
+      file_tree, file_watcher, disk    stat(), inotify, and the system calls that write
+
+Terms:
+
+    root        one file or directory named in STATE_FILE
+    live files  the roots at their own paths, where the controllee uses them
+    shadow      the second copy beside each root, in which the next version is built
+    side        0 or 1: one is live, the other is the shadow, and a switch swaps them
+    version     all roots at one instant, named TERM.SEQUENCE
+    line        a version with its ancestry, which tells whether it contains another one
+    held        the last version that was installed in the live files, or taken of them
+    look        a comparison of the live files with the held version
+    signature   the result of stat(), to notice a change without reading the file
+    doubtful    an entry of the shadow that must be hashed before it is trusted
+    advert      a daemon's status message to its peers
+    Word        the sealed envelope of each message on a stream between daemons (proto/)
 """

@@ -1,8 +1,167 @@
-"""`python -m hadelect.replication`: what `hadelect replication` becomes."""
+"""The process of `hadelect replication`: signals, priority, exit codes.
 
+Law 1: configuration errors stop the start with exit code 78. All are reported, one line each.
+Law 2: a bug ends this process at once with 70, and systemd restarts it. The disk is consistent at
+       every instant, and the leader does not change.
+Law 3: it yields the processor to HAD: lower priority, batch scheduling.
+"""
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import signal
+import sqlite3
 import sys
+import traceback
+from collections.abc import Callable
+from typing import Any, NoReturn
 
+from hadelect.config.errors import ConfigError
+from hadelect.config.load import load_replication
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.replication.process import main
+from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
+from hadelect.replication.driver import Core
+from hadelect.replication.errors import EmptyStateError, LockedError, StoreError
+from hadelect.runtime.arguments import Arguments, UsageError, parse
+from hadelect.runtime.ports import PortError
+from hadelect.runtime.startup_checks import is_passing
+from hadelect.supervisor.systemd import Notifier
 
-main(sys.argv[1:], policy)
+CONFIGURATION = 78  # EX_CONFIG
+TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a controllee runs.
+USAGE = 64  # EX_USAGE
+BUG = 70  # EX_SOFTWARE
+FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}
+NICE = 5
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
+KEPT = 32 << 20  # Bytes.
+STOP_SECONDS = 5.0  # Then a clean stop is given up: a disk hangs.
+
+
+def main(argv: list[str], core: Core) -> NoReturn:
+    try:
+        arguments = parse(argv)
+        prepared = prepare(read(arguments))
+    except UsageError as error:
+        refuse([str(error)], USAGE)
+    except ConfigError as error:
+        refuse(error.lines, TRANSIENT if error.passing else CONFIGURATION)
+    lower_priority()
+    tune_malloc()
+    asyncio.run(Process(prepared, core, lambda: read(arguments)).live())
+    os._exit(BUG)  # Not reached: live() ends the process.
+
+
+def read(arguments: Arguments) -> Config:
+    """Raises ConfigError."""
+    config = load_replication(
+        arguments.config, arguments.sets, port=arguments.port, member=arguments.member
+    )
+    assert config.replication is not None
+    return replace(config, log=config.replication.log)
+
+
+def is_transient(error: Exception) -> bool:
+    """Whether a later start may succeed: is_passing(), extended to the errors of the store."""
+    code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF  # Without the details.
+    return isinstance(error, LockedError | EmptyStateError) or code in FULL or is_passing(error)
+
+
+def lower_priority() -> None:
+    """Before any thread is started, so that all inherit it."""
+    with contextlib.suppress(OSError):
+        os.nice(NICE)
+        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
+def tune_malloc() -> None:
+    """Make malloc reuse message buffers: new pages cost as much as copying the message."""
+    with contextlib.suppress(AttributeError):  # Another libc.
+        for name, value in (
+            (M_ARENA_MAX, 2),
+            (M_MMAP_THRESHOLD, 8 << 20),
+            (M_TRIM_THRESHOLD, KEPT),
+        ):
+            ctypes.CDLL(None).mallopt(name, value)
+
+
+def refuse(problems: Any, code: int = CONFIGURATION) -> NoReturn:
+    end(code, "".join(f"hadelect: {problem}\n" for problem in problems))
+
+
+def end(code: int, text: str = "") -> NoReturn:
+    with contextlib.suppress(OSError):
+        sys.stderr.write(text)
+        sys.stderr.flush()
+    os._exit(code)
+
+
+class Process:
+    def __init__(self, prepared: Prepared, core: Core, read: Callable[[], Config]) -> None:
+        self._prepared = prepared
+        self._core = core
+        self._read = read
+        self._systemd = Notifier(os.environ)
+        self._daemon: Daemon | None = None
+        self._stopping = False
+
+    async def live(self) -> NoReturn:
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(self._unexpected)
+        process = MemberDeps(self._core, self._crashed, self._systemd, read=self._read)
+        try:
+            daemon = self._daemon = await Daemon.open(self._prepared, process)
+            await daemon.start()
+        except (StoreError, PortError) as error:
+            self._say(f"not started: {error}")
+            self._prepared.log.close()
+            refuse(str(error).splitlines(), TRANSIENT if is_transient(error) else CONFIGURATION)
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(number, self._on_stop)
+        loop.add_signal_handler(signal.SIGHUP, daemon.reload, "SIGHUP")
+        try:
+            code = await daemon.run()
+        except BaseException:  # noqa: BLE001 - The composition root: ends this process.
+            self._crashed()
+        await daemon.stop()
+        end(code)
+
+    def _on_stop(self) -> None:
+        assert self._daemon is not None
+        if self._stopping:
+            end(1)
+        self._stopping = True
+        self._systemd.stopping()
+        self._daemon.note("clean stop")
+        self._daemon.stop_soon()
+        asyncio.get_running_loop().call_later(STOP_SECONDS, end, 1)
+
+    def _crashed(self) -> NoReturn:
+        text = traceback.format_exc()
+        self._log_crash(text.strip().splitlines()[-1])
+        end(BUG, text)
+
+    def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Handle errors that no task awaits. One from a callback is a bug; gRPC's are not."""
+        error = context.get("exception")
+        if isinstance(error, BlockingIOError) or error is None or "handle" not in context:
+            if self._daemon is not None:
+                text = f"{context.get('message')}: {error!r}"
+                self._daemon.log.debug(text)
+            return
+        self._log_crash(repr(error))
+        end(BUG, "".join(traceback.format_exception(error)))
+
+    def _log_crash(self, because: str) -> None:
+        self._say(f"ends: a bug of ours: {because}")
+        self._prepared.log.close()
+
+    def _say(self, text: str) -> None:
+        self._prepared.log.warning(text)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:], policy)

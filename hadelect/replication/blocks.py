@@ -1,4 +1,4 @@
-"""The content of files, in blocks: read and hashed, kept for older versions, found again."""
+"""The content of files, in blocks: hashing, packs for older versions, reading, caching."""
 
 import os
 import stat
@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
+from tempfile import TemporaryFile
 
 from xxhash import xxh3_128_digest
 
@@ -14,11 +15,13 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, Catalog, Row, Rows
 from hadelect.replication.errors import GoneError
-from hadelect.replication.file_tree import RECENT_NS, Root, Tree, recent, signature
+from hadelect.replication.file_tree import RECENT_NS, Place, Root, Tree, recent, signature
+from hadelect.replication.file_watcher import EntryPath
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
     RUN,
+    SUM,
     BlockRef,
     Kind,
     blocks_of,
@@ -26,22 +29,21 @@ from hadelect.replication.manifest import (
     length_of,
 )
 
-# --- Read files block by block ---
+# --- Hash files block by block ---
 #
-# Returns the digests of the blocks. Cheaper sums beside them show which blocks have not changed.
+# Each block has a digest and a cheaper checksum ("sum"), which shows that it has not changed.
 #
-# Law: a sum is a keyed XXH3 of 128 bits, with a secret key of this store's own. Equal sums of
-#      blocks that this store read are equal blocks; of what comes from another machine the BLAKE3
-#      digest is checked.
+# Law: a sum is a 128-bit XXH3, keyed with a secret of this store. Sums are trusted only for blocks
+#      that this store has read. Blocks from another machine are checked by their BLAKE3 digest.
 
-SUM = 16  # Bytes.
 PIECE = 4 << 20  # Bytes read at once.
-STEP = 4 * BLOCK  # That stay in the processor's cache.
+STEP = 4 * BLOCK  # Bytes that fit into the processor's cache.
 
-Fresh = Callable[[bytes, memoryview], None]  # Digest and content, which is valid for the call.
+# Takes the digest and the content of a block. The content is valid only during the call.
+OnNewBlock = Callable[[bytes, memoryview], None]
 
 _readers = ThreadPoolExecutor(2, thread_name_prefix="reader")
-_own = threading.local()
+_thread_local = threading.local()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,43 +54,38 @@ class Piece:
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
-    """What is known of a file's blocks."""
+class KnownBlocks:
+    """The digests that a file had before, and the receivers of its content while it is hashed."""
 
     seed: int
     since: Callable[[int], tuple[bytes, bytes]]  # Digests and sums from this block on.
-    fresh: "Fresh | None" = None  # Told of the blocks that are not known, of files up to PIECE.
-    copy: "Copy | None" = None  # Of all that is read.
+    fresh: OnNewBlock | None = None  # Called for each new block of a file of up to PIECE bytes.
+    copy: "Copy | None" = None  # Receives all that is read.
 
 
 class Copy:
-    """An open file that is to become what is read of another one."""
+    """An open file that receives the content of another one while that is read."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
-        self.is_whole = True  # So far.
+        self.is_complete = True  # No write has failed so far.
 
     def write(self, data: memoryview, at: int) -> None:
-        """In any thread; a disk that takes no more costs the copy, nothing else."""
+        """Thread-safe. A write error only marks the copy as incomplete."""
         try:
             disk.fill(self.fd, data, at)
         except OSError:
-            self.is_whole = False
+            self.is_complete = False
 
 
-NOTHING_KNOWN = Known(0, lambda _: (b"", b""))
+NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
-def unknown(count: int) -> bytes:
-    """The sums of so many blocks of which none is known."""
-    return bytes(count * SUM)
-
-
-def pieces(fd: int, size: int, known: Known) -> Iterator[Piece]:
-    """All of an open file up to `size`, or to its end."""
+def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
+    """Hash an open file up to `size`, or to its end."""
     if size <= PIECE:
         if size:
-            yield _piece(fd, 0, size, known, known.since(0))
+            yield _hash_piece(fd, 0, size, known, known.since(0))
         return
     waiting: list[Future[Piece]] = []
     known = replace(known, fresh=None)
@@ -96,29 +93,29 @@ def pieces(fd: int, size: int, known: Known) -> Iterator[Piece]:
         for at in range(0, size, PIECE):
             length = min(PIECE, size - at)
             since = known.since(at // BLOCK)
-            waiting.append(_readers.submit(_piece, fd, at, length, known, since))
+            waiting.append(_readers.submit(_hash_piece, fd, at, length, known, since))
             if len(waiting) > 2:
                 yield waiting.pop(0).result()
         while waiting:
             yield waiting.pop(0).result()
     finally:
-        wait(waiting)  # Whoever breaks off closes the file next.
+        wait(waiting)  # A caller that stops early closes the file next.
 
 
 @dataclass(frozen=True, slots=True)
-class Blocks:
-    """What consecutive blocks of a file must be."""
+class ExpectedBlocks:
+    """The expected digests and sums of consecutive blocks of a file."""
 
     digests: bytes
     sums: bytes  # Zeros, or too few: not known.
     seed: int
 
-    def part(self, first: int, count: int) -> "Blocks":
+    def part(self, first: int, count: int) -> "ExpectedBlocks":
         digests = self.digests[first * DIGEST : (first + count) * DIGEST]
         return replace(self, digests=digests, sums=self.sums[first * SUM : (first + count) * SUM])
 
-    def are(self, data: bytes | memoryview) -> bool:
-        """Whether this is their content: by their sums where these are known."""
+    def matches(self, data: bytes | memoryview) -> bool:
+        """Whether `data` is their content. Uses the cheaper sums where they are known."""
         view, count = memoryview(data), blocks_of(len(data))
         if len(self.digests) != count * DIGEST:
             return False
@@ -132,20 +129,22 @@ class Blocks:
 
 
 def _buffer() -> memoryview:
-    if not hasattr(_own, "buffer"):
-        _own.buffer = memoryview(bytearray(STEP))
-    view: memoryview = _own.buffer
+    if not hasattr(_thread_local, "buffer"):
+        _thread_local.buffer = memoryview(bytearray(STEP))
+    view: memoryview = _thread_local.buffer
     return view
 
 
-def _piece(fd: int, at: int, length: int, known: Known, had: tuple[bytes, bytes]) -> Piece:
+def _hash_piece(
+    fd: int, at: int, length: int, known: KnownBlocks, had: tuple[bytes, bytes]
+) -> Piece:
     buffer = _buffer()
     digests, sums = had
     read = 0
     found: list[bytes] = []
     summed: list[bytes] = []
     while read < length:
-        got = _filled(fd, buffer[: min(STEP, length - read)], at + read)
+        got = _read_fully(fd, buffer[: min(STEP, length - read)], at + read)
         for start in range(0, got, BLOCK):
             block = buffer[start : min(start + BLOCK, got)]
             own, index = xxh3_128_digest(block, known.seed), len(found)
@@ -154,18 +153,18 @@ def _piece(fd: int, at: int, length: int, known: Known, had: tuple[bytes, bytes]
             if known.fresh is not None and not same:
                 known.fresh(found[-1], block)
             summed.append(own)
-        if known.copy is not None and known.copy.is_whole and got:
+        if known.copy is not None and known.copy.is_complete and got:
             known.copy.write(buffer[:got], at + read)
         read += got
         if got < len(buffer):
             break
     if known.copy is not None:
-        disk.write_out(known.copy.fd)
+        disk.start_writeback(known.copy.fd)
     return Piece(read, b"".join(found), b"".join(summed))
 
 
-def _filled(fd: int, buffer: memoryview, at: int) -> int:
-    """How much of it there was."""
+def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
+    """Read until the buffer is full or the file ends; return the number of bytes."""
     got = 0
     while got < len(buffer):
         more = os.preadv(fd, [buffer[got:]], at + got)
@@ -181,12 +180,13 @@ def _filled(fd: int, buffer: memoryview, at: int) -> int:
 #
 # Law 1: the pack of version n holds what versions before n need; when none of them is kept any
 #        more, the whole file is deleted.
-# Law 2: a pack may hold up to CROWD bytes that no kept version needs; what is more is freed.
+# Law 2: a pack may hold up to MAX_WASTE bytes that no kept version needs; what is more is freed.
 
-CROWD = 16 << 20  # Bytes.
-PAGE = 4096  # Bytes that a block and its file take at least.
+MAX_WASTE = 16 << 20  # Bytes.
+DISK_PAGE = 4096  # Bytes that a block and its file take at least.
 
-Waste = dict[int, list[tuple[int, int]]]  # By pack: from, length; nothing: all of it.
+# Unneeded ranges (offset, length) by pack. An empty list means the whole pack.
+Waste = dict[int, list[tuple[int, int]]]
 
 
 class Packs:
@@ -194,16 +194,16 @@ class Packs:
         directory.mkdir(exist_ok=True, mode=0o700)
         self.directory = os.open(directory, disk.DIRECTORY)
         self.db = catalog.db
-        self._full = 0  # Bytes, when it was last seen what is needed …
-        self._more = self._held()  # … and since then.
+        self._cleaned_bytes = 0  # Bytes in all packs after the last cleanup.
+        self._added_bytes = self._total_bytes()  # Bytes added since then.
         self._first = 0
         self._writing: tuple[int, int, int] | None = None  # Number, descriptor, where it ends.
 
     def close(self) -> None:
-        self._stop()
+        self._close_pack()
         os.close(self.directory)
 
-    def _stop(self) -> None:
+    def _close_pack(self) -> None:
         if self._writing is not None:
             os.close(self._writing[1])
             self._writing = None
@@ -214,18 +214,18 @@ class Packs:
         return self.db.execute(query, (digest, since)).fetchone() is not None
 
     def add(self, number: int, digest: bytes, data: bytes) -> None:
-        """Within a transaction; on disk after sync()."""
+        """Call within a transaction. The block is durable after sync()."""
         if self._writing is None or self._writing[0] != number:
-            self._stop()
-            self._writing = self._begun(number)
+            self._close_pack()
+            self._writing = self._open_pack(number)
         _, fd, at = self._writing
         disk.write(fd, data, at)
         self.db.execute("INSERT INTO packed VALUES (?, ?, ?, ?)", (digest, number, at, len(data)))
         self._writing = number, fd, at + len(data)
-        self._more += len(data) + PAGE
+        self._added_bytes += len(data) + DISK_PAGE
 
-    def _begun(self, number: int) -> tuple[int, int, int]:
-        """What is in it already stays: a version may be written to both sides, one by one."""
+    def _open_pack(self, number: int) -> tuple[int, int, int]:
+        """Append if the pack exists: a version may be written to one side, then to the other."""
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
         if end is not None:
@@ -237,7 +237,7 @@ class Packs:
         if self._writing is not None:
             disk.sync(self._writing[1])
             disk.sync(self.directory)
-            self._stop()
+            self._close_pack()
 
     def read(self, digest: bytes) -> bytes | None:
         query = "SELECT pack, at, length FROM packed WHERE digest = ?"
@@ -254,18 +254,18 @@ class Packs:
                 return data
         return None
 
-    # --- what is not needed any more -------------------------------------------------------------
+    # --- Cleanup ---
 
-    def _held(self) -> int:
-        query = f"SELECT total(length + {PAGE}) FROM packed"
+    def _total_bytes(self) -> int:
+        query = f"SELECT total(length + {DISK_PAGE}) FROM packed"
         return int(self.db.execute(query).fetchone()[0])
 
-    def crowded(self) -> bool:
-        """Whether it is worth the time to see what is needed."""
-        return self._more > max(CROWD, self._full)
+    def needs_cleanup(self) -> bool:
+        """Whether the packs have grown enough for a cleanup."""
+        return self._added_bytes > max(MAX_WASTE, self._cleaned_bytes)
 
-    def unneeded(self, needed: Iterable[bytes]) -> Waste:
-        """All but these blocks is forgotten, within a transaction; then to be emptied."""
+    def drop_unneeded(self, needed: Iterable[bytes]) -> Waste:
+        """Forget all other blocks, within a transaction. Pass the result to free()."""
         self.db.execute("CREATE TEMP TABLE needed(digest PRIMARY KEY) WITHOUT ROWID")
         self.db.executemany("INSERT OR IGNORE INTO needed VALUES (?)", ((one,) for one in needed))
         waste: Waste = {}
@@ -277,14 +277,14 @@ class Packs:
         ).fetchall():
             row = page[-1][0]
             for _, pack, at, length in page:
-                _join(waste.setdefault(pack, []), at, length)
+                _add_hole(waste.setdefault(pack, []), at, length)
         self.db.execute("DELETE FROM packed WHERE digest NOT IN needed")
         self.db.execute("DROP TABLE needed")
         left = {pack for (pack,) in self.db.execute("SELECT DISTINCT pack FROM packed")}
-        self._full, self._more = self._held(), 0
+        self._cleaned_bytes, self._added_bytes = self._total_bytes(), 0
         return {pack: holes if pack in left else [] for pack, holes in waste.items()}
 
-    def empty(self, waste: Waste) -> None:
+    def free(self, waste: Waste) -> None:
         for pack, holes in waste.items():
             if not holes:
                 self.drop(pack)
@@ -297,7 +297,7 @@ class Packs:
                 os.close(fd)
 
     def drop_before(self, number: int) -> None:
-        """What no version needs from this one on."""
+        """Delete the packs that only versions before `number` need."""
         if number == self._first:
             return
         self._first = number
@@ -309,8 +309,8 @@ class Packs:
         disk.remove_tree(self.directory, b"%d" % number)
 
 
-def _join(holes: list[tuple[int, int]], at: int, length: int) -> None:
-    """Neighbours are one: only whole pages are given back."""
+def _add_hole(holes: list[tuple[int, int]], at: int, length: int) -> None:
+    """Merge adjacent holes, because the file system frees only whole pages."""
     if holes and sum(holes[-1]) == at:
         before = holes.pop()
         at, length = before[0], before[1] + length
@@ -323,7 +323,7 @@ def _join(holes: list[tuple[int, int]], at: int, length: int) -> None:
 
 
 class OpenFile:
-    """The file of a tree that was read last stays open; neighbours are read from it again."""
+    """Keeps the last file open, because the next read is likely in the same file."""
 
     def __init__(self) -> None:
         self._of: tuple[Tree, bytes] | None = None
@@ -371,7 +371,7 @@ class Reader:
         self._seed: int = catalog.get("seed")
 
     def forget(self) -> None:
-        """Names may have changed since."""
+        """Close cached descriptors: files may have been renamed."""
         self.forget_files()
         for root in self.roots:
             root.forget()
@@ -381,24 +381,25 @@ class Reader:
             file.close()
 
     def trees(self, root: int) -> tuple[Tree, Tree]:
-        """First the one that nobody else writes to."""
+        """The shadow comes first, because no other process writes to it."""
         return self.roots[root].shadow, self.roots[root].live
 
     def live(self, ref: BlockRef, size: int) -> bytes:
-        """What the live file has there, unverified."""
+        """Read blocks of the live file, unverified."""
         tree = self.roots[ref.root].live
         return self._files[1].read(tree, ref.path, ref.index * BLOCK, length_of(ref, size))
 
-    def shared(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
-        """What the live file has there, unverified; whether a file of the shadow has the same now.
+    def read_and_clone(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
+        """Read blocks of the live file, unverified, and try to clone them into the file `into`.
 
-        Without a copy: of runs of 1 MiB, where the file system can, if nobody wrote meanwhile.
+        Returns the data and whether it was cloned. That needs a full run of 1 MiB, a file system
+        with reflinks, and no write meanwhile.
         """
         fd = self._files[1].open(self.roots[ref.root].live, ref.path)
         if fd is None or ref.count < RUN or (ref.index + RUN) * BLOCK > size:
             return self.live(ref, size), False
         if ref.index == 0 and recent(os.fstat(fd)):
-            time.sleep(RECENT_NS / 1e9)  # As if just written, as it was just installed: worth it.
+            time.sleep(RECENT_NS / 1e9)  # It was just installed; a clone is worth the wait.
         before = os.fstat(fd)
         if recent(before):
             return self.live(ref, size), False
@@ -407,7 +408,7 @@ class Reader:
         return data, cloned and signature(os.fstat(fd)) == signature(before)
 
     def read(self, number: int, ref: BlockRef) -> bytes:
-        """Raises GoneError."""
+        """Return verified blocks of version `number`. Raises GoneError."""
         if not 0 <= ref.root < len(self.roots):
             raise GoneError(f"there is no root {ref.root} here")
         row = self.rows.at(number, ref.root, ref.path)
@@ -418,9 +419,9 @@ class Reader:
         found: list[bytes | None] = [None] * ref.count
         for tree, file in zip(self.trees(ref.root), self._files, strict=True):
             data = file.read(tree, ref.path, ref.index * BLOCK, length)
-            if len(data) == length and wanted.are(data):
+            if len(data) == length and wanted.matches(data):
                 return data
-            _take(found, data, wanted.digests)
+            _keep_matching(found, data, wanted.digests)
         for at, digest in enumerate(_split(wanted.digests)):
             if found[at] is None:
                 found[at] = self.packs.read(digest)
@@ -428,7 +429,7 @@ class Reader:
             raise GoneError(f"a block of {ref.path[:200]!r} is not kept any more")
         return b"".join(block for block in found if block is not None)
 
-    def wanted(self, row: Row | None, number: int, ref: BlockRef) -> Blocks | None:
+    def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:
         """None: there are no such blocks."""
         if row is None or row.kind != Kind.FILE or not 0 < ref.count <= RUN:
             return None
@@ -439,7 +440,7 @@ class Reader:
         if at + ref.count > CHUNK:
             more = self.rows.summed(row.file, number, chunk + 1)
             digests, sums = digests + more[0], sums + more[1]
-        return Blocks(digests, sums, self._seed).part(at, ref.count)
+        return ExpectedBlocks(digests, sums, self._seed).part(at, ref.count)
 
 
 def _split(digests: bytes) -> Iterator[bytes]:
@@ -447,9 +448,138 @@ def _split(digests: bytes) -> Iterator[bytes]:
         yield digests[at : at + DIGEST]
 
 
-def _take(found: list[bytes | None], data: bytes, wanted: bytes) -> None:
-    """The blocks of `data` that are what is wanted."""
+def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> None:
+    """Put those blocks of `data` into `found` that have the wanted digest."""
     for at, digest in enumerate(_split(wanted)):
         block = data[at * BLOCK : (at + 1) * BLOCK]
         if found[at] is None and block and digest_of(block) == digest:
             found[at] = block
+
+
+# --- A snapshot's cache of the blocks of small files ---
+#
+# They are kept until they are in the shadow. So they are read only once, and the snapshot survives
+# if the file is overwritten or deleted meanwhile.
+
+MAX_CACHED_BLOCKS = 100_000
+MAX_CACHED_BYTES = 256 << 20  # Only the last IN_MEMORY bytes are in memory.
+IN_MEMORY = 1 << 20
+
+
+class BlockCache:
+    def __init__(self, directory: Path) -> None:
+        """`directory`: for a temporary file."""
+        self._directory = directory
+        self._at: dict[bytes, tuple[int, int]] = {}  # By digest: from, to.
+        self._tail = bytearray()
+        self._written = 0
+        self._fd = -1
+
+    def close(self) -> None:
+        """Empty the cache."""
+        if self._fd >= 0:
+            os.close(self._fd)
+        self._at, self._tail, self._written, self._fd = {}, bytearray(), 0, -1
+
+    def put(self, digest: bytes, block: memoryview) -> None:
+        end = self._written + len(self._tail)
+        if digest in self._at or len(self._at) >= MAX_CACHED_BLOCKS or end >= MAX_CACHED_BYTES:
+            return
+        if len(self._tail) >= IN_MEMORY and not self._write():
+            return
+        self._tail += block
+        self._at[digest] = end, end + len(block)
+
+    def _write(self) -> bool:
+        """False: there is no room. Then the blocks are read once more when they are needed."""
+        try:
+            if self._fd < 0:
+                with TemporaryFile(dir=self._directory) as file:
+                    self._fd = os.dup(file.fileno())
+            written = os.pwrite(self._fd, self._tail, self._written)
+        except OSError:
+            return False
+        self._written += written
+        del self._tail[:written]
+        return True
+
+    def find(self, digests: bytes) -> bytes | None:
+        """The content of these blocks, one after the other; None: one of them is not here."""
+        found = [self._at.get(digests[at : at + DIGEST]) for at in range(0, len(digests), DIGEST)]
+        if None in found:
+            return None
+        return b"".join(self._read(*place) for place in found if place is not None)
+
+    def _read(self, start: int, end: int) -> bytes:
+        if start >= self._written:
+            return bytes(self._tail[start - self._written : end - self._written])
+        on_disk = os.pread(self._fd, min(end, self._written) - start, start)
+        return on_disk + bytes(self._tail[: max(0, end - self._written)])
+
+
+# --- Large new files: a snapshot copies them while it reads them for the first time ---
+#
+# Law 1: the copy has no name until the version is made, so a crash leaves nothing behind. A file
+#        that changed meanwhile, or is read again, is copied as usual.
+# Law 2: a copy is begun only if there is space for it and for all kept versions. If a write fails
+#        anyway, the file is copied as usual.
+
+EARLY_COPY_BYTES = PIECE  # Bytes. BlockCache keeps smaller files.
+MAX_EARLY_COPIES = 32  # Copies: each is an open file.
+
+
+class EarlyCopies:
+    def __init__(self, roots: list[Root]) -> None:
+        self._roots = roots
+        self._copies: dict[EntryPath, Copy] = {}
+        self._needed = 0
+
+    def reset(self, needed: int) -> None:
+        """Start another attempt. `needed`: bytes that must stay free for older versions."""
+        self.close()
+        self._needed = needed
+
+    def begin(self, spot: EntryPath, source: int) -> Copy | None:
+        """Start a copy of this new file; None if it is cheaper to copy it later."""
+        size = os.fstat(source).st_size
+        root, path = self._roots[spot[0]], spot[1]
+        if (
+            size <= EARLY_COPY_BYTES
+            or len(self._copies) >= MAX_EARLY_COPIES
+            or root.shadow.stat(path) is not None
+        ):
+            return None
+        room = os.fstatvfs(root.parent)
+        if room.f_bavail * room.f_frsize < 2 * size + self._needed:
+            return None
+        try:
+            copy = self._copies[spot] = Copy(disk.create_nameless(root.parent))
+            if not disk.clone(source, copy.fd, 0, BLOCK):
+                return copy
+        except OSError:  # The file system does not support it.
+            pass
+        self.drop(spot)
+        return None
+
+    def drop(self, spot: EntryPath) -> None:
+        copy = self._copies.pop(spot, None)
+        if copy is not None:
+            os.close(copy.fd)
+
+    def close(self) -> None:
+        for spot in [*self._copies]:
+            self.drop(spot)
+
+    def put(self, row: Row, place: Place) -> bool:
+        """Link the copy of `row` at `place`. False if there is no copy or the name is taken."""
+        copy = self._copies.get((row.root, row.path))
+        if copy is None:
+            return False
+        try:
+            disk.truncate(copy.fd, row.size)
+            disk.link(copy.fd, place.directory, place.name)
+        except OSError:  # Another file system below the root, or the name exists.
+            return False
+        finally:
+            self.drop((row.root, row.path))
+        return True

@@ -1,7 +1,7 @@
 """One replication daemon: startup checks, then all parts, started and stopped in order.
 
-Law: nothing here belongs to the process (signals and exit codes are in process.py), so that several
-     daemons can live in one process, as they do in tests.
+Law: nothing here belongs to the process (signals and exit codes are in __main__.py), so that
+     several daemons can live in one process, as they do in tests.
 """
 
 import asyncio
@@ -23,9 +23,17 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
-from hadelect.replication.driver import Core, Driver, Worker, World
+from hadelect.replication.disk import Worker
+from hadelect.replication.driver import (
+    CatchUpTask,
+    Core,
+    Driver,
+    FileTools,
+    FileWork,
+    SnapshotCommand,
+    World,
+)
 from hadelect.replication.file_watcher import SnapshotTrigger
-from hadelect.replication.files import CatchUpTask, FileTools, FileWork, SnapshotCommand
 from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.metrics import Metrics
@@ -49,10 +57,10 @@ from hadelect.supervisor.systemd import Notifier
 
 # --- The gRPC server ---
 #
-# One server has two doors: the REPLICATION_LIST port and the Unix socket. Each call checks by which
-# door it came. Calls of other services are counted and dropped (runtime/transport.py).
+# One server listens on the REPLICATION_LIST port and on the Unix socket. Each call checks where it
+# came in. Calls of other services are counted and dropped (runtime/transport.py).
 
-MAX_QUESTION = 128 << 10  # Bytes of what is received: words and questions.
+MAX_REQUEST = 128 << 10  # Bytes of one received message.
 CALLS = 32  # At once, on one connection.
 
 
@@ -66,7 +74,7 @@ class Services:
 
 
 def server_options() -> transport.Options:
-    own = {"grpc.max_receive_message_length": MAX_QUESTION, "grpc.max_concurrent_streams": CALLS}
+    own = {"grpc.max_receive_message_length": MAX_REQUEST, "grpc.max_concurrent_streams": CALLS}
     return [*(dict(transport.server_options()) | own).items()]
 
 
@@ -74,7 +82,8 @@ def build_server(services: Services) -> grpc.aio.Server:
     """Made without ports; runtime/ports.py adds them."""
     server = strict_server(server_options(), lambda: services.metrics.refused("junk"))
     uploads = services.uploads
-    # Words are taken as bytes: what is none is ours to refuse and count. Parts are given as bytes.
+    # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
+    # serialize their answers themselves.
     calls: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
         "Watch": grpc.stream_stream_rpc_method_handler(services.peers.accept),
         "Changes": grpc.unary_stream_rpc_method_handler(
@@ -97,8 +106,8 @@ def build_server(services: Services) -> grpc.aio.Server:
 #
 # Law: all problems are reported at once, one line each, each with the remedy.
 
-LOCK = "state.lock"  # In HAD_STATE_DIR: held by who runs a controllee.
-DIRECTORY = "replication"  # In HAD_STATE_DIR: the store's.
+LOCK = "state.lock"  # In HAD_STATE_DIR; held while a controllee runs.
+DIRECTORY = "replication"  # The store's directory in HAD_STATE_DIR.
 
 
 class KeyUnreadable(Exception):
@@ -117,7 +126,7 @@ class Prepared:
 
 
 def prepare(config: Config) -> Prepared:
-    """Of a configuration made by `load_replication`. Raises ConfigError."""
+    """Check a configuration from `load_replication`. Raises ConfigError."""
     spec = config.replication
     assert spec is not None
     tried = Attempts(TlsError, PortError, KeyUnreadable, LogError)
@@ -169,7 +178,7 @@ def local_member_of(prepared: Prepared) -> LocalMember:
 
 
 def options_of(config: Config) -> tuple[Path, tuple[Path, ...], Options]:
-    """What the store is opened with."""
+    """The arguments of Store.open."""
     spec = config.replication
     assert spec is not None
     options = Options(config.state_dir / LOCK, spec.keep)
@@ -193,58 +202,58 @@ def _millis(seconds: float) -> Millis:
 
 PULSE_SECONDS = 1.0
 DEAD_AFTER = 5.0  # Seconds without a pulse: the loop does not advance.
-FAREWELL_SECONDS = 0.5
-START_ANEW = 75  # EX_TEMPFAIL
-QUIET = {Matter.VERSION, Matter.INSTALLED}  # As often as the state changes: for D_FULLDEBUG.
+STOP_GRACE_SECONDS = 0.5
+EXIT_RESTART = 75  # EX_TEMPFAIL
+QUIET = {Matter.VERSION, Matter.INSTALLED}  # Frequent: logged only with D_FULLDEBUG.
 FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
 
 
 @dataclass(frozen=True, slots=True)
 class MemberDeps:
-    """What the process gives its daemon."""
+    """The daemon's dependencies on its process."""
 
     core: Core
     crashed: Callable[[], None]
     systemd: Notifier
     look: Lookup = lookup
-    read: Callable[[], Config] | None = None  # The configuration, once more; may raise ConfigError.
+    read: Callable[[], Config] | None = None  # Reloads the configuration; may raise ConfigError.
 
 
 class Daemon:
-    """To be made inside a running loop, by `open`."""
+    """Create it inside a running event loop, by `open`."""
 
     @classmethod
-    async def open(cls, prepared: Prepared, around: MemberDeps) -> "Daemon":
+    async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
         """Raises StoreError."""
         worker = Worker()
         store = await worker.do(lambda: Store.open(*options_of(prepared.config)))
-        return cls(prepared, around, (worker, store))
+        return cls(prepared, process, (worker, store))
 
-    def __init__(self, prepared: Prepared, around: MemberDeps, opened: Any) -> None:
+    def __init__(self, prepared: Prepared, process: MemberDeps, opened: Any) -> None:
         self._prepared = prepared
-        self._systemd = around.systemd
+        self._systemd = process.systemd
         self._worker, self.store = opened
-        self._lending = Worker("lending")
+        self._upload_worker = Worker("lending")
         self.config, self.log = prepared.config, prepared.log
         rules = prepared.rules
         self.metrics, self.alone = Metrics(rules.peers), not rules.peers
-        self.driver = Driver(rules, around.core, around.crashed)
-        self._reloads = Reloader(self, around.read or (lambda: prepared.config))
+        self.driver = Driver(rules, process.core, process.crashed)
+        self._reloads = Reloader(self, process.read or (lambda: prepared.config))
         ours = local_member_of(prepared)
-        self.book = AddressBook(addresses_of(self.config), Resolver(around.look), lambda: None)
+        self.book = AddressBook(addresses_of(self.config), Resolver(process.look), lambda: None)
         self.peers = Peers(ours, self.book, self)
         deps = self._deps()
         self.downloads = Downloads(ours, self.peers, deps)
-        self.unsent = UnsentMessages(self.config.state_dir, self._trouble)
+        self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
-            self.config.pool, rules.me, self.driver.hear, self._counts, self.unsent
+            self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
         self.trigger = SnapshotTrigger(
-            self.spec.roots, lambda: self.spec.settle, self.driver.hear, self._trouble
+            self.spec.roots, lambda: self.spec.settle, self.driver.submit, self._warn
         )
-        self._files(around.crashed)
-        self.note_file = NoteFile(self.config.state_dir, self._trouble)
+        self._files(process.crashed)
+        self.note_file = NoteFile(self.config.state_dir, self._warn)
         uploads = Uploads(ours, deps, self.book.host)
         self._server = build_server(
             Services(self.peers, uploads, self.local, self.state_service, self.metrics)
@@ -258,7 +267,7 @@ class Daemon:
         return TransferDeps(
             store=self.store,
             worker=self._worker,
-            lending=self._lending,
+            upload_worker=self._upload_worker,
             rate=RateLimit(lambda: self.spec.rate_limit),
             rate_in=RateLimit(lambda: self.spec.rate_limit),
             metrics=self.metrics,
@@ -273,7 +282,7 @@ class Daemon:
         tools = FileTools(
             self.store, self._worker, self.trigger, self.downloads, command, self.metrics
         )
-        self.files = FileWork(tools, self.driver.hear, crashed)
+        self.files = FileWork(tools, self.driver.submit, crashed)
         sources = StateSources(
             pool=self.config.pool,
             me=self.driver.rules.me,
@@ -286,23 +295,23 @@ class Daemon:
             peers=self._peers,
         )
         self.state_view = StateView(sources)
-        self.catch_up_task = CatchUpTask(self.store, self._worker, self._trouble)
-        self.files.done = self._worked
-        self.files.warned = self._trouble
-        self.files.hidden = lambda: self.stop_soon(START_ANEW)
+        self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
+        self.files.done = self._on_work_done
+        self.files.warned = self._warn
+        self.files.hidden = lambda: self.stop_soon(EXIT_RESTART)
         self.downloads.changed = self.state_view.touch
         self.state_service = StateService(self.driver, self.state_view, self.store, self._worker)
-        self.state_service.roots, self.state_service.tell = self.spec.roots, self._told
+        self.state_service.roots, self.state_service.tell = self.spec.roots, self._log_command
 
     @property
     def spec(self) -> ReplicationSpec:
         assert self.config.replication is not None
         return self.config.replication
 
-    # --- life ----------------------------------------------------------------------------------
+    # --- Start and stop ---
 
     async def start(self) -> None:
-        """Open the doors and take part. Raises PortError, StoreError."""
+        """Listen on the ports and boot the policy. Raises PortError, StoreError."""
         prepared = self._prepared
         noted = self.note_file.read()
         ports.add_ports(self._server, prepared.place, prepared.tls, self.config.replication_socket)
@@ -321,7 +330,7 @@ class Daemon:
         self._systemd.ready("replicating")
 
     async def run(self) -> int:
-        """Until `stop_soon`; the exit code. An error in one of the parts is raised."""
+        """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
         own = self.trigger.run(), self.catch_up_task.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
         for part in (self.peers.run(), self.book.keep(), *own, ending):
@@ -332,7 +341,7 @@ class Daemon:
                 {self.ended, *lasting}, return_when=asyncio.FIRST_COMPLETED
             )
             for task in done & lasting:
-                task.result()  # Raises what went wrong in it.
+                task.result()  # Raises the task's error.
                 lasting.discard(task)
         return self.ended.result()
 
@@ -341,7 +350,7 @@ class Daemon:
             self.ended.set_result(code)
 
     async def stop(self) -> None:
-        """Say the last words, close the doors. What is on the disk is whole at every instant."""
+        """End all streams and tasks. The disk needs no cleanup: it is always consistent."""
         self.peers.close()
         self.state_view.close()
         self.local.close()
@@ -350,13 +359,13 @@ class Daemon:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._server.stop(FAREWELL_SECONDS)
+        await self._server.stop(STOP_GRACE_SECONDS)
         if self._http is not None:
             await in_a_thread(self._http.close)
         self.note_file.close()
         self.unsent.close()
         self._worker.close()
-        self._lending.close()
+        self._upload_worker.close()
         self.log.close()
 
     async def _pulse(self) -> None:
@@ -367,25 +376,25 @@ class Daemon:
                 self._systemd.watchdog()
             await asyncio.sleep(min(PULSE_SECONDS, watchdog or PULSE_SECONDS))
 
-    def _worked(self) -> None:
+    def _on_work_done(self) -> None:
         self.state_view.refresh()
         self.catch_up_task.wake()
 
     def _roots(self) -> str:
         return ", ".join(str(root) for root in self.spec.roots)
 
-    # --- what the streams bring: watch.StreamListener ---
+    # --- Events of the streams: peers.StreamListener ---
 
     def peer_up(self, name: Name) -> None:
-        self.driver.hear(PeerUp(name))
+        self.driver.submit(PeerUp(name))
         self.state_view.touch()
 
     def peer_down(self, name: Name, because: str) -> None:
-        self.driver.hear(PeerDown(name, because))
+        self.driver.submit(PeerDown(name, because))
         self.state_view.touch()
 
     def heard(self, name: Name, advert: Advert) -> None:
-        self.driver.hear(Heard(name, advert))
+        self.driver.submit(Heard(name, advert))
 
     def refused(self, because: str) -> None:
         self.metrics.refused(because)
@@ -403,7 +412,7 @@ class Daemon:
         if (members, seats) != (old.members, old.seats):
             self.driver.rules = replace(old, members=members, seats=seats)
             self.alone = members == (old.me,)
-            self.driver.hear(Reloaded())
+            self.driver.submit(Reloaded())
 
     def _peers(self) -> Sequence[PeerView]:
         peers = self.peers
@@ -412,7 +421,7 @@ class Daemon:
             for name in self.driver.rules.peers
         ]
 
-    # --- words ---------------------------------------------------------------------------------
+    # --- Logging ---
 
     def note(self, text: str, *, warning: bool = False) -> None:
         if warning:
@@ -420,10 +429,10 @@ class Daemon:
         else:
             self.log.info(text)
 
-    def _trouble(self, text: str) -> None:
+    def _warn(self, text: str) -> None:
         self.note(text, warning=True)
 
-    def _told(self, text: str) -> None:
+    def _log_command(self, text: str) -> None:
         self.note(text)
         self.local.tell(text, warning=False)
 
@@ -448,10 +457,10 @@ class Daemon:
             refused=metrics.refusals,
         )
 
-    # --- a reload: runtime.reload.Reloadable ---------------------------------------------------
+    # --- A reload: runtime.reload.Reloadable ---
 
     def reload(self, operator: str) -> None:
-        """Begin one; it says itself how it ended."""
+        """Start a reload; it logs its own result."""
         self._reloads.ask(operator)
 
     def reloading(self) -> None:
@@ -471,14 +480,14 @@ class Daemon:
         rules = self.driver.rules  # HAD may have named other members than the file.
         self.driver.rules = replace(rules_of(config), members=rules.members, seats=rules.seats)
         self.store.keep = self.spec.keep
-        self.driver.hear(Reloaded())
+        self.driver.submit(Reloaded())
         waiting = tuple(str(one) for one in outcome.differences if one.change is Change.RESTART)
         self.note(outcome.text, warning=bool(waiting))
         self.metrics.reload_failed.set(0)
         self._systemd.ready("replicating")
         return replace(outcome, warnings=(*config.warnings, *waiting))
 
-    # --- HTTP ----------------------------------------------------------------------------------
+    # --- HTTP ---
 
     def _serve_http(self) -> None:
         """Raises PortError."""

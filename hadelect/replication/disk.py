@@ -1,29 +1,28 @@
-"""Every change of a file that the store makes goes through here, one system call a function.
+"""Changes of files, one function per system call, and the thread that waits for the disk.
 
-Law 1: `before` sees each of them before it happens: that is how the tests kill it at every step.
-Law 2: no symbolic link is ever followed below a root's own directory; nothing is opened by a path
-       of several components (file_tree.py walks them one by one).
+Law 1: the store changes files only through these functions, and each calls `before` first. Tests
+       use that to kill the process at every step.
+Law 2: no symbolic link is followed below a root's own directory. Nothing is opened by a path of
+       several components (file_tree.py walks them one by one).
 """
 
+import asyncio
 import ctypes
 import errno
 import fcntl
 import os
-import sqlite3
 import stat
 import struct
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from pathlib import Path
-
-from hadelect.replication.errors import StoreError
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 _RENAME_NOREPLACE = 1
 _RENAME_EXCHANGE = 2
 _CLONE_RANGE = 0x4020940D  # FICLONERANGE.
 _NO_CLONES = {errno.EOPNOTSUPP, errno.ENOTTY, errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EPERM}
 _PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE.
-ZEROS = bytes(1 << 20)  # As many as are written at once.
+ZEROS = bytes(1 << 20)  # As long as the longest write.
 _WRITE_OUT = 2  # SYNC_FILE_RANGE_WRITE: begin to write, do not wait.
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -55,7 +54,7 @@ def _renameat2(directory: int, one: bytes, other: bytes, flags: int) -> None:
 
 
 def exchange(directory: int, one: bytes, other: bytes) -> None:
-    """Two names of one directory swap what they name, in one instant."""
+    """Swap two entries of one directory atomically."""
     step("exchange")
     _renameat2(directory, one, other, _RENAME_EXCHANGE)
 
@@ -73,12 +72,12 @@ def create(directory: int, name: bytes) -> int:
 
 
 def create_nameless(directory: int) -> int:
-    """A new file on the file system of this directory, gone when it is closed; see name()."""
+    """A file on this directory's file system that vanishes when closed, unless it is linked."""
     return os.open(".", os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC, 0o600, dir_fd=directory)
 
 
-def name(fd: int, directory: int, name: bytes) -> None:
-    """Of a nameless file. Raises FileExistsError rather than replace anything."""
+def link(fd: int, directory: int, name: bytes) -> None:
+    """Give a nameless file a name. Raises FileExistsError rather than replace anything."""
     step("link")
     os.link(f"/proc/self/fd/{fd}", name, dst_dir_fd=directory)
 
@@ -103,16 +102,16 @@ def write(fd: int, data: bytes | memoryview, at: int) -> None:
 
 
 def fill(fd: int, data: bytes | memoryview, at: int) -> None:
-    """Write blocks of a file; zeros become a hole, as they mostly were where they come from."""
+    """Write blocks of a file. Zeros become a hole, as they usually were in the source."""
     empty = data[0] == 0 and data == ZEROS[: len(data)]
     if not empty or not punch(fd, at, len(data)):
         write(fd, data, at)
 
 
 def clone(source: int, target: int, at: int, length: int) -> bool:
-    """These bytes of a file appear at the same place of another one, and take no room of their own.
+    """Share a range of `source` with the same range of `target` (reflink).
 
-    False: this file system cannot, or they are not there. Length 0: up to the end.
+    Returns False if the file system cannot, or the range does not exist. Length 0: up to the end.
     """
     step("clone")
     asked = struct.pack("=qQQQ", source, at, length, at)
@@ -125,8 +124,8 @@ def clone(source: int, target: int, at: int, length: int) -> bool:
     return True
 
 
-def write_out(fd: int) -> None:
-    """Let the disk begin with what was written: the fsync that follows has less to wait for."""
+def start_writeback(fd: int) -> None:
+    """Start the writeback, so that a later fsync waits less."""
     _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _WRITE_OUT)
 
 
@@ -136,14 +135,14 @@ def truncate(fd: int, size: int) -> None:
 
 
 def punch(fd: int, at: int, length: int) -> bool:
-    """Give the room of these bytes back: they are zeros now. False: this file system cannot."""
+    """Turn a range into a hole. Returns False if the file system cannot."""
     step("punch")
     where = ctypes.c_int64(at), ctypes.c_int64(length)
     return bool(_libc.fallocate(fd, _PUNCH_HOLE, *where) == 0)
 
 
 def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
-    """Owner and mode; who is not root keeps its own files, and makes none setuid."""
+    """Set owner and mode. If we may not change the owner, setuid and setgid are dropped."""
     step("chmod")
     found = os.fstat(fd)
     if (found.st_uid, found.st_gid) != (uid, gid):
@@ -151,7 +150,7 @@ def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
             os.fchown(fd, uid, gid)
         except PermissionError:
             mode &= 0o1777
-        found = os.fstat(fd)  # Another owner: no setuid any more.
+        found = os.fstat(fd)  # chown clears setuid.
     if stat.S_IMODE(found.st_mode) != mode:
         os.fchmod(fd, mode)
 
@@ -188,13 +187,13 @@ def sync(fd: int) -> None:
 
 
 def sync_all(fd: int) -> None:
-    """Of the whole file system that this file is on: cheaper than thousands of fsyncs."""
+    """Sync the whole file system of this file: cheaper than thousands of fsyncs."""
     step("syncfs")
     _call("syncfs", fd)
 
 
 def remove_tree(directory: int, name: bytes) -> None:
-    """A name and all below it; never through a symbolic link. Nothing there: nothing done."""
+    """Remove an entry and all below it, if it exists. Follows no symbolic link."""
     try:
         found = os.stat(name, dir_fd=directory, follow_symlinks=False)
     except FileNotFoundError:
@@ -216,7 +215,7 @@ def open_directory(directory: int, name: bytes) -> int:
 
 
 def open_own_directory(directory: int, name: bytes) -> int:
-    """One of a shadow: ours to change, even if its mode says that nobody may."""
+    """Open a directory of a shadow, even if its mode forbids that."""
     try:
         return open_directory(directory, name)
     except PermissionError:
@@ -224,32 +223,32 @@ def open_own_directory(directory: int, name: bytes) -> int:
         return open_directory(directory, name)
 
 
-REMEDIES = {
-    errno.ENOSPC: "make room on this file system, or keep fewer versions (REPLICATION_KEEP)",
-    errno.EDQUOT: "raise the quota of this user",
-    errno.EROFS: "mount it read-write",
-    errno.EACCES: "run the replication daemon as a user that may write there",
-    errno.EPERM: "run the replication daemon as a user that may write there",
-    errno.EIO: "the disk is failing: look at the kernel's log and replace it",
-    errno.EBUSY: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
-    errno.EXDEV: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
-    errno.EINVAL: "its file system cannot exchange two names: use ext4, XFS, btrfs or tmpfs",
-    errno.EMFILE: "raise the limit of open files",
-}
+# --- The disk thread: one piece of work after the other ---
+#
+# Law: the loop never waits for the disk. Long work (sending, receiving) comes in short pieces, so
+#      that no other work waits for all of it.
+
+T = TypeVar("T")
 
 
-def trouble(what: str | Path, error: OSError) -> StoreError:
-    """The error of the store for an error of the system, with its remedy."""
-    remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
-    return StoreError(f"{what}: {error.strerror or error}; {remedy}")
+class Worker:
+    def __init__(self, name: str = "store") -> None:
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
 
+    async def do(self, work: Callable[[], T]) -> T:
+        """Run `work` in the thread; return its result or raise its error.
 
-@contextmanager
-def speaking(what: object) -> Iterator[None]:
-    """Errors of the system and of the catalog are told with their remedy."""
-    try:
-        yield
-    except OSError as error:
-        raise trouble(str(error.filename or what), error) from error
-    except sqlite3.Error as error:
-        raise StoreError(f"the catalog: {error}; see that there is room") from error
+        If cancelled, it still waits for running work: until then no one else may use the store.
+        """
+        asked = self._thread.submit(work)
+        running = asyncio.wrap_future(asked)
+        try:
+            return await asyncio.shield(running)
+        except asyncio.CancelledError:
+            if not asked.cancel():
+                await asyncio.wait((running,))
+            raise
+
+    def close(self) -> None:
+        """Does not wait, because the disk may hang."""
+        self._thread.shutdown(wait=False, cancel_futures=True)

@@ -1,19 +1,52 @@
-"""The daemon's event loop, and the thread that works on the disk for it."""
+"""Feeds events to the policy and carries out its effects, above all the work on files."""
 
 import asyncio
 import contextlib
+import os
+import signal
 from collections import deque
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from tempfile import TemporaryFile
+from typing import IO, Any, Protocol
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Decided, carry_out
-from hadelect.core.replication.events import Accept, Advert, AskRestore, Event, Found, Tick
+from hadelect.core.replication.events import (
+    Accept,
+    Advert,
+    AskRestore,
+    Event,
+    Failed,
+    Failure,
+    Fetched,
+    Found,
+    Installed,
+    Looked,
+    Marked,
+    Restored,
+    Snapped,
+    Tick,
+)
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Millis, Name
+from hadelect.core.versions import Line, Replica, continued
+from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.replication.disk import Worker
+from hadelect.replication.errors import (
+    EmptyStateError,
+    GoneError,
+    LockedError,
+    ParentReplacedError,
+    StoreError,
+    UnstableError,
+    store_errors,
+)
+from hadelect.replication.file_watcher import SnapshotTrigger
+from hadelect.replication.manifest import Refused
+from hadelect.replication.metrics import Metrics
+from hadelect.replication.snapshot import LineOf
+from hadelect.replication.store import Store
+from hadelect.replication.transfer import Downloads, PeerError
 from hadelect.runtime.clock import boottime_ms
 
 # --- The loop: take an event, ask the policy, carry out its effects ---
@@ -66,7 +99,7 @@ class World:
 
 
 class Driver:
-    """Implements ReplicationEffectHandler. To be made inside a running loop."""
+    """Implements ReplicationEffectHandler. Create it inside a running event loop."""
 
     def __init__(
         self,
@@ -90,15 +123,15 @@ class Driver:
 
     @property
     def replica(self) -> Replica:
-        """As last reported, and as old as it is now; for any thread."""
+        """The last report, with the current lag. Thread-safe."""
         if self._state is None:
             return self._reported
         return replace(self._reported, lag_ms=self._core.lag_at(self._state, boottime_ms()))
 
-    # --- in ------------------------------------------------------------------------------------
+    # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
-        """Begin. What was heard before waits until now."""
+        """Boot the policy, then handle the events that came before."""
         self._world = world
         with self._guard():
             self._busy = True
@@ -108,8 +141,8 @@ class Driver:
             self._busy = False
         self._drain()
 
-    def hear(self, event: Event) -> None:
-        """Steps at once, unless a step is under way (then right after it)."""
+    def submit(self, event: Event) -> None:
+        """Handle an event now, or right after the step that is running."""
         self._inbox.append(event)
         if not self._busy and self._world is not None:
             self._drain()
@@ -120,7 +153,7 @@ class Driver:
         self._next_command += 1
         answer: asyncio.Future[effects.Answer] = self._loop.create_future()
         self._commands[number] = answer
-        self.hear(command(number))
+        self.submit(command(number))
         try:
             return await answer
         finally:
@@ -147,7 +180,7 @@ class Driver:
             if not sound:
                 self._crashed()
 
-    # --- the timer -----------------------------------------------------------------------------
+    # --- The timer ---
 
     def _arm(self) -> None:
         if self._timer is not None:
@@ -159,13 +192,13 @@ class Driver:
     def _wake(self, due: float) -> None:
         self._timer = None
         self._worldly.late(self._loop.time() - due)
-        self.hear(Tick())
+        self.submit(Tick())
 
     def close(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    # --- out -----------------------------------------------------------------------------------
+    # --- Effects ---
 
     @property
     def _worldly(self) -> World:
@@ -218,32 +251,292 @@ class Driver:
         self._worldly.emit(effect)
 
 
-# --- The disk thread: one piece of work after the other ---
+# --- REPLICATION_SNAPSHOT_COMMAND: the scheduler writes out its state before a snapshot ---
 #
-# Law: the loop never waits for the disk. Long work (sending, receiving) comes in short pieces, so
-#      that no other work waits for all of it.
+# Law: it runs only while the controllee may run, and for at most COMMAND_TIMEOUT; then its process
+#      group is killed. Any exit code but 0 postpones the snapshot, while the controllee may run.
 
-T = TypeVar("T")
+COMMAND_TIMEOUT = 60.0  # Seconds.
+POLL_SECONDS = 0.1  # Seconds between two checks whether the controllee may still run.
+KILL_LIMIT = 5.0  # Seconds to wait for a killed command.
+MAX_OUTPUT = 300  # Characters of its output that are reported.
 
 
-class Worker:
-    def __init__(self, name: str = "store") -> None:
-        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
+class CommandFailed(Exception):
+    """The command did not exit with 0."""
 
-    async def do(self, work: Callable[[], T]) -> T:
-        """In the store's thread; whatever it raises is raised here.
 
-        Cancelled while it runs, it is waited for all the same: nobody else may touch the store yet.
-        """
-        asked = self._thread.submit(work)
-        running = asyncio.wrap_future(asked)
+class SnapshotCommand:
+    def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
+        """`wanted`: whether the controllee may run; otherwise the command has no purpose."""
+        self._argv = argv
+        self._wanted = wanted
+
+    async def run(self, term: Term) -> None:
+        """Raises CommandFailed."""
+        argv = self._argv()
+        if not argv or not self._wanted():
+            return
+        with TemporaryFile() as output:  # No pipe: a leftover process could keep that open.
+            await self._run(argv, term, output)
+
+    async def _run(self, argv: Sequence[str], term: Term, output: IO[bytes]) -> None:
+        name = f"REPLICATION_SNAPSHOT_COMMAND ({argv[0]})"
+        environ = {**os.environ, "HADELECT_TERM": str(term)}
+        environ.pop("NOTIFY_SOCKET", None)
         try:
-            return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            if not asked.cancel():
-                await asyncio.wait((running,))
-            raise
+            process = await asyncio.create_subprocess_exec(
+                *argv,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=asyncio.subprocess.STDOUT,
+                env=environ,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise CommandFailed(f"{name} cannot be run: {error.strerror}") from None
+        try:
+            async with asyncio.timeout(COMMAND_TIMEOUT):
+                await self._wait_for(process)
+        except TimeoutError:
+            raise CommandFailed(f"{name} did not end within {COMMAND_TIMEOUT:g} s") from None
+        finally:
+            with contextlib.suppress(ProcessLookupError, PermissionError):  # Such as sudo's.
+                os.killpg(process.pid, signal.SIGKILL)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(KILL_LIMIT):
+                    await process.wait()
+        if process.returncode and self._wanted():
+            output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
+            tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
+            raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no word'}")
 
-    def close(self) -> None:
-        """Without waiting for a disk that hangs."""
-        self._thread.shutdown(wait=False, cancel_futures=True)
+    async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
+        """Return early if the controllee may no longer run: a stop must not wait for this."""
+        while self._wanted():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(POLL_SECONDS):
+                    await process.wait()
+                    return
+
+
+# --- Between two pieces of work: the shadow catches up with the live files ---
+#
+# Law: in short pieces, so that other work on the store waits for one of them at most.
+
+
+class CatchUpTask:
+    def __init__(self, store: Store, worker: Worker, warn: Callable[[str], None]) -> None:
+        self._store = store
+        self._worker = worker
+        self._warn = warn
+        self._wanted = asyncio.Event()
+
+    def wake(self) -> None:
+        """Call after any work on the files."""
+        self._wanted.set()
+
+    async def run(self) -> None:
+        """Never returns."""
+        self.wake()
+        while True:
+            await self._wanted.wait()
+            self._wanted.clear()
+            try:
+                with store_errors("the shadow of STATE_FILE"):
+                    while await self._worker.do(self._store.catch_up):
+                        pass
+            except StoreError as error:
+                self._warn(f"the last version is in the live files only: {error}")
+
+
+# --- The work that the policy asks for: one piece at a time, each answered exactly once ---
+#
+# Law 1: every error is answered as a Failure, with its cause as text.
+# Law 2: only a transfer can be cancelled. Other work is finished once it has begun, so an answer
+#        always matches the disk.
+# Law 3: after our own switch the live files are watched again before the answer is given.
+
+FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
+    (UnstableError, Failure.UNSTABLE),
+    (EmptyStateError, Failure.EMPTY),
+    (LockedError, Failure.LOCKED),
+    (GoneError, Failure.GONE),
+    (PeerError, Failure.PEER),
+    (Refused, Failure.PEER),
+    (CommandFailed, Failure.UNSTABLE),
+    (StoreError, Failure.DISK),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class FileTools:
+    """The dependencies of FileWork."""
+
+    store: Store
+    worker: Worker
+    trigger: SnapshotTrigger
+    downloads: Downloads
+    command: SnapshotCommand
+    metrics: Metrics
+
+
+class FileWork:
+    """Create it inside a running event loop."""
+
+    def __init__(
+        self, tools: FileTools, submit: Callable[[Event], None], crashed: Callable[[], None]
+    ) -> None:
+        self._tools = tools
+        self._submit = submit
+        self._crashed = crashed
+        self._running: dict[int, asyncio.Task[None]] = {}
+        self.done: Callable[[], None] = lambda: None  # Called after each piece of work.
+        self.warned: Callable[[str], None] = lambda _: None
+        # Called on HiddenError, to restart the process.
+        self.hidden: Callable[[], None] = lambda: None
+        self._warnings: tuple[str, ...] = ()
+
+    # --- Called by the driver ---
+
+    def begin(self, effect: effects.Work) -> None:
+        task = asyncio.get_running_loop().create_task(self._guarded(effect))
+        self._running[effect.id] = task
+
+    def cancel(self, effect: effects.Cancel) -> None:
+        """Cancel a transfer, but after its first step: an unstarted task would not answer."""
+        if task := self._running.get(effect.id):
+            asyncio.get_running_loop().call_soon(task.cancel)
+
+    def waive(self) -> None:
+        """Blocks, because the start is allowed right afterwards."""
+        try:
+            self._tools.store.expected_files.waive()
+        except OSError as error:
+            self.warned(f"a start on nothing cannot be allowed: {error}; make it writable")
+
+    async def _guarded(self, effect: effects.Work) -> None:
+        try:
+            event = await self._answer(effect)
+        except asyncio.CancelledError:
+            event = Failed(effect.id, Failure.CANCELLED, "cancelled")
+        except BaseException:
+            self._crashed()
+            raise
+        finally:
+            self._running.pop(effect.id, None)
+        self._submit(event)
+        self.done()
+
+    async def _answer(self, effect: effects.Work) -> Event:
+        began = asyncio.get_running_loop().time()
+        work, result = type(effect).__name__.lower(), "ok"
+        try:
+            with store_errors("STATE_FILE"):
+                return await self._work(effect)
+        except tuple(kind for kind, _ in FAILURES) as error:
+            failure = next(found for kind, found in FAILURES if isinstance(error, kind))
+            if isinstance(error, ParentReplacedError):
+                self.hidden()
+            result = failure.value
+            return Failed(effect.id, failure, str(error))
+        finally:
+            seconds = asyncio.get_running_loop().time() - began
+            self._tools.metrics.worked(work, result, seconds)
+
+    def _work(self, effect: effects.Work) -> Awaitable[Event]:
+        match effect:
+            case effects.Look():
+                return self._look(effect)
+            case effects.Mark():
+                return self._mark(effect)
+            case effects.Snapshot():
+                return self._snapshot(effect)
+            case effects.Fetch():
+                return self._fetch(effect)
+            case effects.Install():
+                return self._install(effect)
+            case effects.Restore():
+                return self._restore(effect)
+
+    # --- Pieces of work ---
+
+    async def _look(self, effect: effects.Look) -> Event:
+        store = self._tools.store
+        self._tools.trigger.begin()
+        looked = await self._tools.worker.do(store.look)
+        self._warn(looked.warnings)
+        empty = "all that the state held is gone" if looked.empty else ""
+        return Looked(effect.id, dirty=looked.dirty, missing=looked.missing or empty)
+
+    async def _mark(self, effect: effects.Mark) -> Event:
+        line_of = self._next(effect)
+        marked = await self._tools.worker.do(lambda: self._tools.store.mark(line_of))
+        return Marked(effect.id, marked)
+
+    async def _snapshot(self, effect: effects.Snapshot) -> Event:
+        tools = self._tools
+        await tools.command.run(effect.term)
+        tools.trigger.begin()
+        began = asyncio.get_running_loop().time()
+
+        def snapshot() -> Line | None:
+            return tools.store.snapshot(
+                self._next(effect),
+                exact=effect.full,
+                accept_empty=effect.empty,
+            )
+
+        try:
+            line = await tools.worker.do(snapshot)
+        finally:
+            if not effect.full:  # Full snapshots are rare and need no pause.
+                tools.trigger.cost(asyncio.get_running_loop().time() - began)
+        self._warn(tools.store.warnings)
+        return Snapped(effect.id, line)
+
+    async def _fetch(self, effect: effects.Fetch) -> Event:
+        try:
+            await self._tools.downloads.fetch(effect.source, effect.line)
+        except asyncio.CancelledError:
+            if self._tools.store.received != effect.line:
+                raise  # Otherwise it was already complete.
+        finally:
+            self._report_rot()
+        return Fetched(effect.id)
+
+    async def _install(self, effect: effects.Install) -> Event:
+        tools = self._tools
+        async with tools.trigger.paused():
+            aside = await tools.worker.do(lambda: tools.store.install(effect.line, effect.aside))
+        if aside is not None:
+            tools.metrics.kept_aside()
+        return Installed(effect.id, str(aside or ""))
+
+    async def _restore(self, effect: effects.Restore) -> Event:
+        tools = self._tools
+
+        def restore() -> Line:
+            return tools.store.restore(effect.version, self._next(effect))
+
+        async with tools.trigger.paused():
+            line = await tools.worker.do(restore)
+        return Restored(effect.id, line)
+
+    def _next(self, effect: effects.Mark | effects.Snapshot | effects.Restore) -> LineOf:
+        number = self._tools.store.number
+        return lambda digest: continued(effect.onto, effect.term, digest, number)
+
+    def _report_rot(self) -> None:
+        for path in self._tools.store.rotten():
+            self._tools.metrics.refused("rot")
+            self.warned(
+                f"the copy of {path} had rotted: mended; look at the kernel's log and disks"
+            )
+
+    def _warn(self, warnings: tuple[str, ...]) -> None:
+        """Warn once of each socket or device that is not replicated."""
+        for text in warnings:
+            if text not in self._warnings:
+                self.warned(text)
+        self._warnings = warnings

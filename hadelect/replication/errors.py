@@ -1,5 +1,9 @@
-"""What can go wrong with the state on disk, each by the name of what its caller does about it."""
+"""The errors of the store. There is one class for each way in which a caller reacts."""
 
+import errno
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +13,7 @@ class StoreError(Exception):
 
 
 class UnstableError(StoreError):
-    """The files were written to all the while; nothing was taken, try again later."""
+    """The files kept changing, so no snapshot was taken. Try again later."""
 
 
 class EmptyStateError(StoreError):
@@ -24,12 +28,12 @@ class GoneError(StoreError):
     """The store does not have this version (any more)."""
 
 
-class HiddenError(StoreError):
-    """The directory above a live file is another one than at our start: something was mounted."""
+class ParentReplacedError(StoreError):
+    """The parent directory of a root was replaced since our start, for example by a mount."""
 
 
 class NewerError(StoreError):
-    """A newer release wrote it, in a way that we cannot read: it is left as it is."""
+    """A newer release wrote the file in a format that we cannot read. The file is left alone."""
 
     def __init__(self, path: Path, found: int) -> None:
         super().__init__(
@@ -38,8 +42,39 @@ class NewerError(StoreError):
         )
 
 
-def check_format(path: Path, said: Any, known: int) -> None:
-    """Of a file of JSON: what names no `format` is of the first. Raises NewerError."""
-    found = said.get("format", 1) if isinstance(said, dict) else 1
+def check_format(path: Path, content: Any, known: int) -> None:
+    """Check the `format` of a JSON file; the default is 1. Raises NewerError."""
+    found = content.get("format", 1) if isinstance(content, dict) else 1
     if isinstance(found, int) and found > known:
         raise NewerError(path, found)
+
+
+REMEDIES = {
+    errno.ENOSPC: "make room on this file system, or keep fewer versions (REPLICATION_KEEP)",
+    errno.EDQUOT: "raise the quota of this user",
+    errno.EROFS: "mount it read-write",
+    errno.EACCES: "run the replication daemon as a user that may write there",
+    errno.EPERM: "run the replication daemon as a user that may write there",
+    errno.EIO: "the disk is failing: look at the kernel's log and replace it",
+    errno.EBUSY: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
+    errno.EXDEV: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
+    errno.EINVAL: "its file system cannot exchange two names: use ext4, XFS, btrfs or tmpfs",
+    errno.EMFILE: "raise the limit of open files",
+}
+
+
+def store_error(what: str | Path, error: OSError) -> StoreError:
+    """Turn an OSError into a StoreError that names the remedy."""
+    remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
+    return StoreError(f"{what}: {error.strerror or error}; {remedy}")
+
+
+@contextmanager
+def store_errors(what: object) -> Iterator[None]:
+    """Raise errors of the system and of SQLite as StoreError, with the remedy."""
+    try:
+        yield
+    except OSError as error:
+        raise store_error(str(error.filename or what), error) from error
+    except sqlite3.Error as error:
+        raise StoreError(f"the catalog: {error}; see that there is room") from error

@@ -38,7 +38,7 @@ def kind_of(found: os.stat_result) -> Kind | None:
 
 
 def signature(found: os.stat_result) -> bytes:
-    """Of a directory: its mode and owner only, its names are looked at one by one."""
+    """For a directory only mode and owner count; its entries are compared one by one."""
     mode, uid, gid = found.st_mode, found.st_uid, found.st_gid
     if stat.S_ISDIR(mode):
         return _pack(0, 0, 0, 0, mode, uid, gid)
@@ -46,23 +46,23 @@ def signature(found: os.stat_result) -> bytes:
 
 
 def mode_of(found: os.stat_result, at: int | str) -> int:
-    """What everybody may, of an open file or a path; ACLs are not replicated.
+    """The permission bits of an open file or a path, without its ACL, which is not replicated.
 
-    Where there is one the group's bits are its mask: more, perhaps, than the group itself may.
+    With an ACL, the group bits of stat() are its mask, which may allow more than the group has.
     """
     mode = stat.S_IMODE(found.st_mode)
     if not mode & stat.S_IRWXG:
         return mode
     try:
         acl = os.getxattr(at, "system.posix_acl_access")
-    except OSError:  # There is none, or none can be.
+    except OSError:  # No ACL, or the file system has none.
         return mode
     entries: Iterator[tuple[int, int, int]] = struct.iter_unpack("<HHI", acl[4:])
     return mode & (~stat.S_IRWXG | {tag: bits for tag, bits, _ in entries}[_GROUP] << 3)
 
 
 def recent(found: os.stat_result) -> bool:
-    """Whether its signature proves nothing yet."""
+    """Whether the file changed so recently that its signature cannot be trusted yet."""
     if stat.S_ISDIR(found.st_mode):
         return False
     return found.st_ctime_ns > time.time_ns() - RECENT_NS
@@ -82,7 +82,7 @@ class Place:
 
 
 class Tree:
-    """The tree that hangs from one name of an open directory.
+    """The tree below one name of an open directory.
 
     Keeps the directories of the last path open: neighbours are found without walking again.
     """
@@ -93,10 +93,10 @@ class Tree:
         self.top = Place(directory, name)
         self._names: list[bytes] = []  # The top's own name, then its descendants'.
         self._fds: list[int] = []
-        self._path: bytes | None = None  # Of the last of them.
+        self._path: bytes | None = None  # The path of the last open directory.
 
     def forget(self) -> None:
-        """Close what is open: names may have changed."""
+        """Close cached descriptors: directories may have been renamed."""
         for fd in self._fds:
             os.close(fd)
         self._fds.clear()
@@ -104,7 +104,7 @@ class Tree:
         self._path = None
 
     def place(self, path: bytes) -> Place:
-        """Where this path's last component is named. Raises OSError: a part is no directory."""
+        """The parent directory and the name of a path. Raises OSError: a part is no directory."""
         if not path:
             return self.top
         parent, _, name = path.rpartition(b"/")
@@ -130,7 +130,7 @@ class Tree:
         return self._fds[-1]
 
     def stat(self, path: bytes) -> os.stat_result | None:
-        """Of the entry itself; None: there is none."""
+        """lstat() of an entry; None if it does not exist."""
         try:
             place = self.place(path)
             return os.stat(place.name, dir_fd=place.directory, follow_symlinks=False)
@@ -138,7 +138,7 @@ class Tree:
             return None
 
     def is_blank(self) -> bool:
-        """Nothing is there, or a directory without a name in it."""
+        """Whether the tree is missing or an empty directory."""
         found = self.stat(b"")
         if found is None or not stat.S_ISDIR(found.st_mode):
             return found is None
@@ -174,8 +174,8 @@ class Root:
         self.live.forget()
         self.shadow.forget()
 
-    def is_hidden(self) -> bool:
-        """Whether the directory that we have open is not the one of that name (any more)."""
+    def parent_was_replaced(self) -> bool:
+        """Whether the path of the parent now leads to another directory than the open one."""
         try:
             return not os.path.samestat(os.fstat(self.parent), self.path.parent.stat())
         except FileNotFoundError:
@@ -210,19 +210,19 @@ class View:
 
 class Scan:
     def __init__(
-        self, view: View, *, exact: bool = False, told: frozenset[bytes] = frozenset()
+        self, view: View, *, exact: bool = False, notified: frozenset[bytes] = frozenset()
     ) -> None:
-        """`exact`: every file is found different; else those in `told`, and what looks so."""
+        """A file differs if its signature does, if it is in `notified`, or always if `exact`."""
         self.view = view
         self.exact = exact
-        self._told = told
+        self._notified = notified
         self.skipped: list[bytes] = []  # Paths that are neither files, directories nor links.
 
     def everything(self) -> Iterator[Found]:
         yield from self._entry(b"")
 
     def at(self, path: bytes) -> Iterator[Found]:
-        """One entry; of a directory its names too, and all of what was not there before."""
+        """Compare one entry; for a directory also its children, and new subtrees completely."""
         found, row = self.view.tree.stat(path), self._row(path)
         if found is not None and row is not None and kind_of(found) is Kind.DIRECTORY:
             yield from self._compared(path, found, row)
@@ -286,7 +286,7 @@ class Scan:
             if row is not None:
                 yield Found(self.view.root, path, None, row)
             return
-        exact = (self.exact or path in self._told) and kind_of(found) is Kind.FILE
+        exact = (self.exact or path in self._notified) and kind_of(found) is Kind.FILE
         if row is None or exact or row.sign(self.view.side) != signature(found):
             yield Found(self.view.root, path, found, row)
 

@@ -15,20 +15,20 @@ from pathlib import Path
 from hadelect.core.replication.events import Changed
 from hadelect.replication.file_tree import Root
 
-# --- Which paths were written to since the last question ---
+# --- Which paths were written since the last poll ---
 #
-# The reader of the files asks inotify itself.
+# The thread that reads the files polls inotify itself.
 #
-# Law 1: the kernel notes a write before the writer's system call returns. So an empty answer proves
-#        that nothing was written between the last question and this one: but for mapped memory and
-#        for other names of a linked file, which the next exact snapshot finds.
-# Law 2: a directory is watched before its names are read.
-# Law 3: if the answer is not known, it is EVERYWHERE.
+# Law 1: the kernel queues an event before the writer's system call returns. So an empty result
+#        proves that nothing was written between two polls. The exceptions are mapped memory and
+#        hard links; the next exact snapshot finds those writes.
+# Law 2: a directory is watched before it is listed.
+# Law 3: if the paths are not known, the result is EVERYWHERE.
 
 EntryPath = tuple[int, bytes]  # Index of a root, and a path below it.
 EVERYWHERE: None = None
-WHOLE_SECONDS = 300.0  # As REPLICATION_INTERVAL's default.
-FEW = 1000  # Entries; so mapped memory and linked files are seen, too.
+FULL_SCAN_SECONDS = 300.0  # As REPLICATION_INTERVAL's default.
+FEW = 1000  # Up to so many entries are always scanned, which covers mmap and hard links.
 
 _MODIFY, _ATTRIB, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE = 0x2, 0x4, 0x40, 0x80, 0x100, 0x200
 _OVERFLOW, _IGNORED, _ONLY_DIRECTORIES, _DIRECTORY = 0x4000, 0x8000, 0x0100_0000, 0x4000_0000
@@ -40,53 +40,53 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def is_small(entries: int) -> bool:
-    """Whether so many entries are looked at with every version, whatever is told."""
+    """Whether so many entries are all scanned for every version, whatever inotify reports."""
     return entries <= FEW
 
 
 class WrittenPaths:
-    """Not watching until the first question."""
+    """The written paths of all roots. Watching starts with the first poll."""
 
     def __init__(self, roots: Sequence[Root], *, shadows: bool = False) -> None:
-        """`shadows`: these are watched, and not by name."""
+        """`shadows`: watch the shadows instead, by inode and not by name."""
         self.made_at = time.monotonic()
         self._roots = roots
         self._shadows = shadows
         self._fd = -1
-        self._places: dict[int, EntryPath] = {}  # What a watch is of: a directory of a root.
-        self._above: dict[int, dict[bytes, int]] = {}  # The same: one that roots are named in.
-        self._acks: set[EntryPath] | None = EVERYWHERE
+        self._places: dict[int, EntryPath] = {}  # By watch: a directory in a root.
+        self._above: dict[int, dict[bytes, int]] = {}  # By watch of a parent: its roots by name.
+        self._since_version: set[EntryPath] | None = EVERYWHERE
 
     def close(self) -> None:
-        """Also if it is not watching. The next question begins anew."""
+        """Stop watching, if it does. The next poll starts again."""
         if self._fd >= 0:
             os.close(self._fd)
-        self._fd, self._acks = -1, EVERYWHERE
+        self._fd, self._since_version = -1, EVERYWHERE
         self._places, self._above = {}, {}
 
     def since_version(self) -> set[EntryPath] | None:
-        """Where it was written since the last call of `taken`; and what news() will not say."""
-        self.news()
-        return self._acks
+        """The paths written since the last reset(). The next poll() does not repeat them."""
+        self.poll()
+        return self._since_version
 
-    def taken(self, still: Iterable[EntryPath]) -> None:
-        """A version has all that was told so far, but for what `still` says."""
-        self._acks = set(still)
+    def reset(self, still: Iterable[EntryPath]) -> None:
+        """A version contains all writes reported so far, except those to the paths in `still`."""
+        self._since_version = set(still)
 
-    def news(self) -> set[EntryPath] | None:
-        """Since the last question of either kind."""
+    def poll(self) -> set[EntryPath] | None:
+        """The paths written since the last call of this method or of since_version()."""
         try:
-            found = self._told() if self._fd >= 0 else self._begun()
+            found = self._read_events() if self._fd >= 0 else self._restart()
         except OSError:  # Too many watches or instances.
             self.close()
             found = EVERYWHERE
-        if found is EVERYWHERE or self._acks is EVERYWHERE:
-            self._acks = EVERYWHERE
+        if found is EVERYWHERE or self._since_version is EVERYWHERE:
+            self._since_version = EVERYWHERE
         else:
-            self._acks |= found
+            self._since_version |= found
         return found
 
-    def _begun(self) -> set[EntryPath] | None:
+    def _restart(self) -> set[EntryPath] | None:
         self.close()
         self._fd = _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         for index, root in enumerate(self._roots):
@@ -96,17 +96,17 @@ class WrittenPaths:
             self._watch_all((index, b""))
         return EVERYWHERE
 
-    # --- watches ---------------------------------------------------------------------------------
+    # --- Watches ---
 
     def _watch(self, directory: int) -> int:
-        """This very directory, whatever its name is by now."""
+        """Watch an open directory, even if it was renamed."""
         name = b"/proc/self/fd/%d" % directory
         return _checked(_libc.inotify_add_watch(self._fd, name, _MASK))
 
     def _watch_all(self, top: EntryPath) -> set[EntryPath]:
-        """A directory and all below it; they are returned: what is in them may be new.
+        """Watch a directory tree and return its directories, whose entries may be new.
 
-        One that was moved has the watch that it had, and its new name.
+        A moved directory keeps its watch, under the new path.
         """
         root, _ = top
         tree = self._roots[root].shadow if self._shadows else self._roots[root].live
@@ -118,30 +118,30 @@ class WrittenPaths:
                 directory = tree.directory(path)
                 self._places[self._watch(directory)] = root, path
                 waiting += _directories(directory, path)
-            except (FileNotFoundError, NotADirectoryError):  # It told so, or will.
+            except (FileNotFoundError, NotADirectoryError):  # An event reports that.
                 continue
             found.add((root, path))
         return found
 
-    # --- what happened ---------------------------------------------------------------------------
+    # --- Events ---
 
-    def _told(self) -> set[EntryPath] | None:
+    def _read_events(self) -> set[EntryPath] | None:
         found: set[EntryPath] = set()
-        for watch, what, name in _events_of(self._fd):
-            if what & _OVERFLOW:
-                return self._begun()
-            if what & _IGNORED and self._places.pop(watch, (0, b"-"))[1] == b"":
-                return self._begun()  # A root is gone.
+        for watch, mask, name in _events_of(self._fd):
+            if mask & _OVERFLOW:
+                return self._restart()
+            if mask & _IGNORED and self._places.pop(watch, (0, b"-"))[1] == b"":
+                return self._restart()  # A root is gone.
             spot = self._entry_path(watch, name)
             if spot is None:
                 continue
             found.add(spot)
-            if what & _DIRECTORY and what & (_CREATE | _MOVED_TO):
+            if mask & _DIRECTORY and mask & (_CREATE | _MOVED_TO):
                 found |= self._watch_all(spot)
         return found
 
     def _entry_path(self, watch: int, name: bytes) -> EntryPath | None:
-        """None: it is none of ours, or a directory of itself, which the one above it tells."""
+        """None for a foreign file, and for a directory itself: its parent reports that too."""
         if watch in self._above:
             index = self._above[watch].get(name)
             return (index, b"") if index is not None else None
@@ -152,15 +152,15 @@ class WrittenPaths:
 
 
 class TouchedShadowPaths:
-    """The same of the shadows. A switch makes one of what was live: both are known by inode.
+    """The written paths of the shadows. A switch swaps the trees, so they are tracked by inode.
 
-    inotify tells nothing of mapped memory, nor of a file's other names: now and then it is asked of
-    anew, and says EVERYWHERE.
+    inotify misses mapped memory and hard links. Therefore the watches are renewed every
+    FULL_SCAN_SECONDS, which gives EVERYWHERE.
     """
 
     def __init__(self, roots: Sequence[Root]) -> None:
         self._roots = roots
-        self._of: dict[tuple[int, ...], WrittenPaths] = {}  # The shadows that are, last.
+        self._of: dict[tuple[int, ...], WrittenPaths] = {}  # The current shadows come last.
 
     def close(self) -> None:
         for written in self._of.values():
@@ -168,14 +168,15 @@ class TouchedShadowPaths:
         self._of.clear()
 
     def since_survey(self) -> set[EntryPath] | None:
-        """Where the shadows were touched since `surveyed` was called of them."""
+        """The paths written in the current shadows since their last surveyed()."""
         tops = [root.shadow.stat(b"") for root in self._roots]
         inodes = tuple(top.st_ino if top is not None else 0 for top in tops)
         written = self._of.pop(inodes, None)
-        if written and time.monotonic() - written.made_at >= WHOLE_SECONDS:
+        if written and time.monotonic() - written.made_at >= FULL_SCAN_SECONDS:
             written.close()
             written = None
-        written = written or WrittenPaths(self._roots, shadows=True)  # Which says EVERYWHERE first.
+        # A new one reports EVERYWHERE first.
+        written = written or WrittenPaths(self._roots, shadows=True)
         while len(self._of) > 1:
             self._of.pop(next(iter(self._of))).close()
         self._of[inodes] = written
@@ -186,9 +187,9 @@ class TouchedShadowPaths:
         return found | {(index, b"") for index in files}
 
     def surveyed(self) -> None:
-        """What was told of the present shadows is noted."""
+        """Forget the paths reported so far for the current shadows."""
         for written in [*self._of.values()][-1:]:
-            written.taken(())
+            written.reset(())
 
 
 def _directories(directory: int, path: bytes) -> Iterator[bytes]:
@@ -200,7 +201,7 @@ def _directories(directory: int, path: bytes) -> Iterator[bytes]:
 
 
 def _events_of(inotify: int) -> Iterator[tuple[int, int, bytes]]:
-    """The watch, what happened, and the name in that directory; of all that is told by now."""
+    """All queued events: the watch, the mask, and the name in the watched directory."""
     while True:
         try:
             data = os.read(inotify, _AT_ONCE)
@@ -208,9 +209,9 @@ def _events_of(inotify: int) -> Iterator[tuple[int, int, bytes]]:
             return
         at = 0
         while at < len(data):
-            watch, what, _, length = _HEAD.unpack_from(data, at)
+            watch, mask, _, length = _HEAD.unpack_from(data, at)
             at += _HEAD.size + length
-            yield watch, what, data[at - length : at].rstrip(b"\0")
+            yield watch, mask, data[at - length : at].rstrip(b"\0")
 
 
 def _checked(answer: int) -> int:
@@ -222,103 +223,103 @@ def _checked(answer: int) -> int:
 
 # --- When a snapshot is due ---
 #
-# Law 1: inotify says when to look, never what is there: what it misses (a full queue, a mapped
-#        file) is found by the next full comparison.
-# Law 2: a snapshot is due when nothing was written for REPLICATION_SETTLE, after LONGEST seconds
-#        under a writer that never rests, and not before the last one has paid for itself (COST).
+# Law 1: inotify only triggers a scan. The next full comparison finds the writes that it misses (a
+#        full queue, a mapped file).
+# Law 2: a snapshot is due after REPLICATION_SETTLE without a write, or MAX_DELAY after the first
+#        write, but not during the pause after the last snapshot (PAUSE_FACTOR).
 # Law 3: our own switch of the files does not count as a write (`paused`).
-# Law 4: the first write after a look or a snapshot began is reported at once, even if the next
-#        snapshot is not due for long: from then on a crash loses something.
+# Law 4: the first write after a look or a snapshot began is reported at once, even if no snapshot
+#        is due yet: from then on a crash loses something.
 
-TURN_MS = 1000  # How often a watcher sees that it was closed.
-GROUP_SECONDS = 0.02  # Writes within this time are told as one.
-LONGEST = 1.0  # Seconds from the first write to a snapshot, at the latest.
-COST = 4  # A snapshot that took a second is followed by none for so many …
-REST = 5.0  # … but not for longer: after a large one come small ones.
-AGAIN_SECONDS = 1.0  # How often it is seen whether the roots are those that are watched.
+POLL_MS = 1000  # How often a watcher checks whether it was closed.
+GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
+MAX_DELAY = 1.0  # Seconds from the first write to a snapshot, at the latest.
+PAUSE_FACTOR = 4  # The pause after a snapshot, as a multiple of its duration.
+MAX_PAUSE = 5.0  # Seconds. Limited, because small snapshots usually follow a large one.
+RECHECK_SECONDS = 1.0  # How often to check whether a root was replaced.
 
 
 class SnapshotTrigger:
-    """To be made inside a running loop."""
+    """Create it inside a running event loop."""
 
     def __init__(
         self,
         roots: Sequence[Path],
         settle: Callable[[], float],
-        hear: Callable[[Changed], None],
-        trouble: Callable[[str], None],
+        submit: Callable[[Changed], None],
+        warn: Callable[[str], None],
     ) -> None:
         self._roots = tuple(roots)
         self._settle = settle
-        self._hear = hear
-        self._trouble = trouble
+        self._submit = submit
+        self._warn = warn
         self._loop = asyncio.get_running_loop()
         self._watchers: list[DirectoryWatcher] = []
         self._watched: dict[Path, object] = {}
-        self._resting = False
-        self._told = False  # That somebody wrote since the last look or snapshot began.
+        self._paused = False
+        self._reported = False  # A write was reported since the last look or snapshot began.
         self._first_at: float | None = None  # The first write that no snapshot was asked for.
         self._last_at = 0.0
         self._not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self._said = ""
+        self._last_warning = ""
 
-    # --- what was written ----------------------------------------------------------------------
+    # --- Writes ---
 
     def begin(self) -> None:
         """A look or a snapshot begins: what is written from here on may not be in it."""
-        self._told = False
+        self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """A snapshot that ended now took so long."""
-        self._not_before = self._loop.time() + min(COST * seconds, REST)
+        """Delay the next snapshot according to the duration of the one that just ended."""
+        self._not_before = self._loop.time() + min(PAUSE_FACTOR * seconds, MAX_PAUSE)
 
     def touch(self) -> None:
-        """Somebody wrote, or may have."""
-        if self._resting:
+        """Record a write, or a possible one."""
+        if self._paused:
             return
         self._last_at = self._loop.time()
         if self._first_at is None:
             self._first_at = self._last_at
-        if not self._told:
-            self._told = True
-            self._hear(Changed(settled=False))
+        if not self._reported:
+            self._reported = True
+            self._submit(Changed(settled=False))
         if self._timer is None:
             self._arm()
 
     def _arm(self) -> None:
         assert self._first_at is not None
-        due = min(self._last_at + self._settle(), self._first_at + LONGEST)
-        self._timer = self._loop.call_at(max(due, self._not_before), self._look)
+        due = min(self._last_at + self._settle(), self._first_at + MAX_DELAY)
+        self._timer = self._loop.call_at(max(due, self._not_before), self._on_timer)
 
-    def _look(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         assert self._first_at is not None
         now = self._loop.time()
         quiet = now >= self._last_at + self._settle()
-        if now < self._not_before or not (quiet or now >= self._first_at + LONGEST):
+        if now < self._not_before or not (quiet or now >= self._first_at + MAX_DELAY):
             self._arm()
             return
         self._first_at = None
-        self._hear(Changed(settled=True))
+        self._submit(Changed(settled=True))
 
-    # --- watching ------------------------------------------------------------------------------
+    # --- Watching ---
 
     async def run(self) -> None:
-        """For ever: see to it that what is watched is what is there."""
+        """Renew the watchers whenever one has failed or a root was replaced. Never returns."""
         while True:
-            over = any(watcher.over for watcher in self._watchers)
-            if not self._resting and (
-                over or await asyncio.to_thread(self._identities) != self._watched
+            failed = any(watcher.failed for watcher in self._watchers)
+            if not self._paused and (
+                failed or await asyncio.to_thread(self._identities) != self._watched
             ):
                 await self._renew()
                 self.touch()
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(RECHECK_SECONDS)
 
     @contextlib.asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
-        """While we exchange the live files ourselves. After it, they are watched again."""
-        self._resting = True
+        """Ignore writes while we switch the live files; then watch the new ones."""
+        self._paused = True
         self._close_watchers()
         try:
             yield
@@ -326,12 +327,12 @@ class SnapshotTrigger:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = self._first_at = None
-            self._told = False
+            self._reported = False
             await self._renew()
-            self._resting = False
+            self._paused = False
 
     def close(self) -> None:
-        self._resting = True
+        self._paused = True
         self._close_watchers()
 
     def _close_watchers(self) -> None:
@@ -342,15 +343,15 @@ class SnapshotTrigger:
     async def _renew(self) -> None:
         self._close_watchers()
         found, watchers, why = await asyncio.to_thread(self._open_watchers)
-        self._close_watchers()  # Of who was quicker.
+        self._close_watchers()  # A concurrent renewal may have opened some.
         self._watched, self._watchers = found, watchers
-        if why != self._said:
-            self._said = why
-            self._trouble(why or "changes of STATE_FILE are seen at once again")
+        if why != self._last_warning:
+            self._last_warning = why
+            self._warn(why or "changes of STATE_FILE are seen at once again")
 
     def _open_watchers(self) -> "tuple[dict[Path, object], list[DirectoryWatcher], str]":
         found = self._identities()
-        trees = [root for root, what in found.items() if what is not None and root.is_dir()]
+        trees = [root for root, inode in found.items() if inode is not None and root.is_dir()]
         files = [root for root in self._roots if root not in trees and root.parent.is_dir()]
         watchers: list[DirectoryWatcher] = []
         try:
@@ -360,11 +361,11 @@ class SnapshotTrigger:
                 parents = sorted({root.parent for root in files})
                 watchers.append(DirectoryWatcher(parents, frozenset(files), self._seen))
         except OSError as error:
-            return found, watchers, self._blind(str(error))
+            return found, watchers, self._no_watches_warning(str(error))
         return found, watchers, ""
 
     @staticmethod
-    def _blind(error: str) -> str:
+    def _no_watches_warning(error: str) -> str:
         return (
             f"changes of STATE_FILE are not seen at once ({error}), only every"
             " REPLICATION_INTERVAL; raise fs.inotify.max_user_watches"
@@ -375,13 +376,13 @@ class SnapshotTrigger:
         return {root: identity(root) for root in self._roots}
 
     def _seen(self) -> None:
-        """In the thread of a watcher."""
+        """Called in a watcher's thread."""
         with contextlib.suppress(RuntimeError):  # The loop is closed.
             self._loop.call_soon_threadsafe(self.touch)
 
 
 def identity(root: Path) -> object:
-    """Of a file, or of nothing: of the directory that it is in; None: that is not there."""
+    """Device and inode of a root that is a directory, else of its parent; None if missing."""
     try:
         found = root.stat() if root.is_dir() else root.parent.stat()
     except OSError:
@@ -398,11 +399,11 @@ class DirectoryWatcher:
         only: frozenset[Path] | None,
         seen: Callable[[], None],
     ) -> None:
-        """`only`: these files in them; None: everything below. Raises OSError: too many watches."""
+        """Watch the files `only`, or with None the whole trees. Raises OSError: no watch left."""
         self._only = only
         self._seen = seen
         self._stopped = threading.Event()
-        self.over = False  # It may not see everything any more.
+        self.failed = False  # It may miss writes and must be renewed.
         self._directories: dict[int, bytes] = {}
         self._fd = _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         try:
@@ -417,7 +418,7 @@ class DirectoryWatcher:
         self._stopped.set()
 
     def _watch_all(self, top: bytes) -> None:
-        """This directory; without `only`, also all below. What may not be read is left out."""
+        """Watch a directory; without `only`, all readable directories below it too."""
         waiting = [top]
         while waiting:
             path = waiting.pop()
@@ -433,7 +434,7 @@ class DirectoryWatcher:
         waiting = select.poll()
         waiting.register(self._fd, select.POLLIN)
         while not self._stopped.is_set():
-            if waiting.poll(TURN_MS):
+            if waiting.poll(POLL_MS):
                 time.sleep(GROUP_SECONDS)
                 if self._was_written() and not self._stopped.is_set():
                     self._seen()
@@ -441,24 +442,24 @@ class DirectoryWatcher:
 
     def _was_written(self) -> bool:
         written = False
-        for watch, what, name in _events_of(self._fd):
+        for watch, mask, name in _events_of(self._fd):
             directory = self._directories.get(watch)
-            if what & _OVERFLOW:
-                written = self.over = True
-            elif what & _IGNORED:
+            if mask & _OVERFLOW:
+                written = self.failed = True
+            elif mask & _IGNORED:
                 self._directories.pop(watch, None)
             elif directory is not None:
                 path = b"%b/%b" % (directory, name)
                 written |= self._only is None or Path(os.fsdecode(path)) in self._only
-                if what & _DIRECTORY and what & (_CREATE | _MOVED_TO) and self._only is None:
+                if mask & _DIRECTORY and mask & (_CREATE | _MOVED_TO) and self._only is None:
                     self._watch_new(path)
         return written
 
     def _watch_new(self, directory: bytes) -> None:
         try:
             self._watch_all(directory)
-        except OSError:  # Too many watches: whoever renews this watcher says so.
-            self.over = True
+        except OSError:  # Too many watches. The renewal logs that.
+            self.failed = True
 
 
 def _is_directory(entry: os.DirEntry[bytes]) -> bool:

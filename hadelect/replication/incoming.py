@@ -1,8 +1,8 @@
-"""A version that is being received: first its entries, then its blocks, then complete.
+"""Receives a version: first its entries (the manifest), then its blocks.
 
-Law 1: nothing of a manifest is believed before all of it makes the digest that the line names, and
-       nothing of a block before it makes the digest that the manifest names.
-Law 2: the live files are not touched, and are read only where they are what the catalog says.
+Law 1: a manifest is used only if all of it matches the version's digest, and a block only if it
+       matches its digest in the manifest.
+Law 2: the live files are not changed. Their blocks are used only if they match the catalog.
 """
 
 import os
@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterator
 from hadelect.core.frozen import replace
 from hadelect.core.versions import Line
 from hadelect.replication import disk
-from hadelect.replication.catalog import CHUNK, NOTHING, Row
-from hadelect.replication.draft import Draft, FileDraft
-from hadelect.replication.errors import StoreError
+from hadelect.replication.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
+from hadelect.replication.errors import StoreError, store_error
 from hadelect.replication.file_watcher import EVERYWHERE, EntryPath, is_small
 from hadelect.replication.manifest import (
     BLOCK,
@@ -23,13 +22,13 @@ from hadelect.replication.manifest import (
     EntryChange,
     Kind,
     Refused,
-    checked,
+    check_entry,
     digest_of,
     digests_of,
     header_hash,
     length_of,
 )
-from hadelect.replication.shadow import WRITE_OUT, Shadow
+from hadelect.replication.shadow import WRITEBACK_BYTES, Shadow
 from hadelect.replication.store_parts import StoreParts
 
 # --- Blocks of the new version that the live files have already ---
@@ -38,21 +37,23 @@ ZEROS = bytes(BLOCK)  # The blocks of holes.
 NO_CONTENT = digest_of(ZEROS)
 LARGE = 1 << 20  # Bytes: to look for smaller files costs more than to fetch them.
 
-MARKS = 1 << 20  # Of digests that are in the index; more of them: more questions in vain.
+FILTER_SLOTS = (
+    1 << 20
+)  # Slots of the filter before the index. More digests cause more needless queries.
 
 
-def _mark(digests: bytes, at: int) -> int:
-    return int.from_bytes(digests[at : at + 4]) % MARKS
+def _slot(digests: bytes, at: int) -> int:
+    return int.from_bytes(digests[at : at + 4]) % FILTER_SLOTS
 
 
 class LocalBlocks:
-    """At the same place of the same file; of a large file that is new here, anywhere."""
+    """Finds a block at the same offset of the same live file; for a large new file, anywhere."""
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
         self._rows = parts.reader.rows
         self._number = parts.catalog.version_of(parts.catalog.live)
-        self._marks = bytearray()  # By the beginning of a digest: it may be in the index.
+        self._filter = bytearray()  # By a digest's first bytes: 1 if it may be in the index.
         self._of: tuple[int, bytes] | None = None
         self._row: Row | None = None
         self._chunk = (-1, b"")
@@ -93,13 +94,13 @@ class LocalBlocks:
 
     def _anywhere(self, digest: bytes) -> bytes | None:
         db = self._parts.catalog.db
-        if not self._marks:
-            self._marks = bytearray(MARKS)
+        if not self._filter:
+            self._filter = bytearray(FILTER_SLOTS)
             db.execute("CREATE TEMP TABLE local(digest PRIMARY KEY, root, path, number)")
             for row in self._rows.of(self._number):
                 for start, digests in self._rows.digests(row.file, self._number):
                     for at in range(0, len(digests), DIGEST):
-                        self._marks[_mark(digests, at)] = 1
+                        self._filter[_slot(digests, at)] = 1
                     db.executemany(
                         "INSERT OR IGNORE INTO local VALUES (?, ?, ?, ?)",
                         (
@@ -107,7 +108,7 @@ class LocalBlocks:
                             for at in range(0, len(digests), DIGEST)
                         ),
                     )
-        if not self._marks[_mark(digest, 0)]:  # Most are not here: a question each takes longer.
+        if not self._filter[_slot(digest, 0)]:  # Saves a query for most blocks.
             return None
         query = "SELECT root, path, number FROM local WHERE digest = ?"
         found = db.execute(query, (digest,)).fetchone()
@@ -121,20 +122,20 @@ class LocalBlocks:
 
 
 class IncomingVersion:
-    """The live files are not touched. What has arrived stays: if the same version is received again
-    later, also after a crash, those parts are not asked for again.
+    """Received blocks stay on disk. If the same version is received again, even after a crash, they
+    are not requested again.
     """
 
     def __init__(
-        self, parts: StoreParts, line: Line, base: int | None, then: Callable[[], None]
+        self, parts: StoreParts, line: Line, base: int | None, on_complete: Callable[[], None]
     ) -> None:
         """`base`: the number of the version that the changes are relative to; None: to nothing.
 
-        `then` is called once it is complete.
+        `on_complete` is called once it is complete.
         """
         self.line = line
-        self._then = then
-        self.bytes_missing = 0  # After missing() was called: how much there is still to come.
+        self._on_complete = on_complete
+        self.bytes_missing = 0  # Bytes still to be received; valid after missing() was called.
         self._parts = parts
         self._relative = base is not None
         self._db = parts.catalog.db
@@ -152,20 +153,20 @@ class IncomingVersion:
         if base is not None:
             self._draft.back_to(base)
         self._file: tuple[FileDraft, EntryChange] | None = None
-        self._shadow: Shadow | None = None  # Once the manifest is whole.
+        self._shadow: Shadow | None = None  # Set when the manifest is complete.
         self._local: LocalBlocks | None = None
         self._open: tuple[int, bytes, int, Row] | None = None  # The file that is written to.
         self._unwritten = 0
-        self._over = False
+        self._closed = False
 
-    # --- the manifest -----------------------------------------------------------------------------
+    # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:
-        """In the order of changes(). Raises Refused: it cannot be."""
+        """Add the next entry, in the order of changes(). Raises Refused if it is invalid."""
         assert self._shadow is None, "entries come before blocks"
-        checked(change, len(self._parts.roots))
+        check_entry(change, len(self._parts.roots))
         if self._file is not None:
-            self._go_on(change)
+            self._continue_file(change)
             return
         try:
             query = "INSERT INTO named VALUES (?, ?)"
@@ -190,7 +191,7 @@ class IncomingVersion:
             raise Refused(f"entry {change.path[:200]!r} is gone, and was never here")
         self._draft.drop(row)
 
-    def _go_on(self, change: EntryChange) -> None:
+    def _continue_file(self, change: EntryChange) -> None:
         assert self._file is not None
         file, last = self._file
         header = replace(change, first=last.first, blocks=last.blocks, more=True)
@@ -207,20 +208,19 @@ class IncomingVersion:
         self._file = None
         file.end(replace(change, first=0, blocks=b"", more=False), None)
 
-    # --- from the manifest to what is missing -----------------------------------------------------
+    # --- Find the missing blocks ---
 
     def missing(self) -> Iterator[BlockRef]:
-        """After the last entry: what must come from a peer, in runs of up to 16 blocks.
+        """The blocks to request, in runs of up to 16. Call it after the last entry.
 
-        The first call checks that the entries make the line's digest (Refused), that there is
-        room (StoreError), and takes from this disk what is there. Later ones list what is still
-        out.
+        The first call checks the version's digest (Refused) and the free space (StoreError), and
+        copies the blocks that this disk has. Later calls list the blocks that are still missing.
         """
         if self._shadow is None:
             try:
                 self._plan()
             except OSError as error:
-                raise disk.trouble("the shadow of STATE_FILE", error) from error
+                raise store_error("the shadow of STATE_FILE", error) from error
         page: list[tuple[int, bytes, int, int]] = []
         after: tuple[int, bytes, int] = (-1, b"", 0)
         while True:
@@ -238,10 +238,10 @@ class IncomingVersion:
         self._check()
         shadow = Shadow(self._parts.catalog, self._parts.roots, self._draft.number)
         self._parts.reader.forget()
-        shadow.survey(self._where(shadow.have))
+        shadow.survey(self._paths_to_survey(shadow.have))
         self._parts.rot_check.walk(shadow)
         shadow.preserve(self._parts.packs)
-        self._draft.name(self.line)
+        self._draft.set_line(self.line)
         self._parts.catalog.commit()
         self._parts.touched.surveyed()
         self._shadow = shadow
@@ -253,7 +253,7 @@ class IncomingVersion:
         self._check_room(shadow.growth)
 
     def _check_room(self, growth: list[int]) -> None:
-        """On the disk of each root. Raises StoreError."""
+        """Check the free space on the disk of each root. Raises StoreError."""
         needed: dict[int, int] = {}
         for root, more in zip(self._parts.roots, growth, strict=True):
             device = os.fstat(root.parent).st_dev
@@ -266,20 +266,20 @@ class IncomingVersion:
                     " free: make room there"
                 )
 
-    def _where(self, have: int) -> set[EntryPath] | None:
-        """Where the shadow may not be what it was; of a small one everywhere (mapped memory)."""
-        touched, held = self._parts.touched.since_survey(), self._parts.catalog.taken(have)
+    def _paths_to_survey(self, have: int) -> set[EntryPath] | None:
+        """Where the shadow may have changed. A small one is scanned fully (mapped memory)."""
+        touched, held = self._parts.touched.since_survey(), self._parts.catalog.version(have)
         return touched if held is not None and not is_small(held.entries) else EVERYWHERE
 
     def _check(self) -> None:
         if self._file is not None:
             raise Refused(f"entry {self._file[1].path[:200]!r} breaks off")
         if not self._relative:
-            for row in self._parts.reader.rows.unnamed(self._draft.number):
+            for row in self._parts.reader.rows.unlisted(self._draft.number):
                 self._draft.drop(row)
-        stray = self._draft.stray()
-        if stray is not None:
-            raise Refused(f"entry {stray[:200]!r} is not in a directory")
+        orphan = self._draft.orphan()
+        if orphan is not None:
+            raise Refused(f"entry {orphan[:200]!r} is not in a directory")
         digest = self._draft.digest()
         wanted = self.line.version
         if digest != wanted.digest:
@@ -289,7 +289,7 @@ class IncomingVersion:
             )
 
     def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
-        """What this disk has; the rest is noted as wanted."""
+        """Yield the blocks that this disk has, and record the others as wanted."""
         assert self._local is not None
         count = len(digests) // DIGEST
         start = None
@@ -310,11 +310,12 @@ class IncomingVersion:
         self._db.execute(query, (row.root, row.path, first, count))
         self.bytes_missing += length_of(BlockRef(row.root, row.path, first, count), row.size)
 
-    # --- blocks -----------------------------------------------------------------------------------
+    # --- Blocks ---
 
     def block(self, ref: BlockRef, data: bytes | memoryview) -> None:
-        """The content of one of missing(), in any order. Raises Refused: wrong length, digest, or
-        never asked for (then nothing was written). A second time is ignored.
+        """Write one run from missing(), in any order. A duplicate is ignored.
+
+        Raises Refused, and writes nothing, if length or digest are wrong or it was not requested.
         """
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
@@ -332,11 +333,11 @@ class IncomingVersion:
                 raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
             disk.fill(fd, data, ref.index * BLOCK)
             self._unwritten += length
-            if self._unwritten >= WRITE_OUT:
-                disk.write_out(fd)
+            if self._unwritten >= WRITEBACK_BYTES:
+                disk.start_writeback(fd)
                 self._unwritten = 0
         except OSError as error:
-            raise disk.trouble(self._parts.roots[ref.root].path, error) from error
+            raise store_error(self._parts.roots[ref.root].path, error) from error
         query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
         self._db.execute(query, (ref.root, ref.path, ref.index))
         self.bytes_missing -= length
@@ -356,7 +357,7 @@ class IncomingVersion:
             self._open = None
 
     def complete(self) -> None:
-        """All is here: on disk when this returns. Raises StoreError: something is missing."""
+        """Make the version durable. Raises StoreError if blocks are missing."""
         if self._shadow is None:
             for _ in self.missing():
                 break
@@ -365,20 +366,20 @@ class IncomingVersion:
         if self.bytes_missing:
             raise StoreError(f"{self.bytes_missing} bytes of {self.line.version} are missing")
         try:
-            with self._parts.catalog.change():
+            with self._parts.catalog.transaction():
                 self._shadow.finish()
                 self._parts.catalog.finish(self._draft.number, (self._shadow.side,))
         except OSError as error:
-            raise disk.trouble("the shadow of STATE_FILE", error) from error
-        self._over = True
-        self._then()
+            raise store_error("the shadow of STATE_FILE", error) from error
+        self._closed = True
+        self._on_complete()
 
     def close(self) -> None:
-        """Give up (also after complete(), then without effect)."""
+        """Abandon the version, unless it is complete."""
         self._close_file()
-        if self._over:
+        if self._closed:
             return
-        self._over = True
+        self._closed = True
         self._parts.reader.forget()
         if self._db.in_transaction:
             self._parts.catalog.rollback()

@@ -17,7 +17,7 @@ from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.replication.driver import Worker
+from hadelect.replication.disk import Worker
 from hadelect.replication.errors import NewerError, check_format
 from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.supervisor.linux import boot_id
@@ -30,56 +30,56 @@ from hadelect.supervisor.linux import boot_id
 # Law 3: what a newer release wrote is never written over.
 
 
-# Of these files. One that names no `format` is of the first; any later one is an object that does.
-# More keys need no new number: who does not know them passes them over.
+# Of both files. A file without `format` has format 1; later formats are objects with that key. New
+# keys need no new number, because readers ignore unknown keys.
 FORMAT = 1
 
 T = TypeVar("T")
 
 
 class JsonFile:
-    def __init__(self, path: Path, trouble: Callable[[str], None]) -> None:
+    def __init__(self, path: Path, warn: Callable[[str], None]) -> None:
         self._path = path
-        self._trouble = trouble
+        self._warn = warn
         self._worker = Worker(path.name)
         self._waiting: list[Any] = []  # One at most.
         self._writing: asyncio.Task[None] | None = None
 
     def read(self, parse: Callable[[Any], T]) -> T | None:
-        """None: there are none, or none that `parse` can read. Raises NewerError."""
+        """None if the file is missing or unreadable. Raises NewerError."""
         try:
-            said = json.loads(self._path.read_bytes())
-            check_format(self._path, said, FORMAT)
-            return parse(said)
+            content = json.loads(self._path.read_bytes())
+            check_format(self._path, content, FORMAT)
+            return parse(content)
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError, IndexError) as error:
-            self._trouble(f"{self._path} cannot be read ({error}); it is written anew")
+            self._warn(f"{self._path} cannot be read ({error}); it is written anew")
             return None
 
-    def write(self, said: Any) -> None:
-        """Soon."""
-        self._waiting = [said]
+    def write(self, content: Any) -> None:
+        """Write in the background."""
+        self._waiting = [content]
         if self._writing is None or self._writing.done():
             self._writing = asyncio.get_running_loop().create_task(self._write_all())
 
     async def _write_all(self) -> None:
         while self._waiting:
-            said = self._waiting.pop()
+            content = self._waiting.pop()
             try:
-                await self._worker.do(lambda said=said: write(self._path, said))  # type: ignore[misc]
+                await self._worker.do(lambda content=content: write(self._path, content))  # type: ignore[misc]
             except OSError as error:
-                self._trouble(f"{self._path} cannot be written: {error.strerror}; make room there")
+                self._warn(f"{self._path} cannot be written: {error.strerror}; make room there")
 
     def close(self) -> None:
         self._worker.close()
 
 
-def write(path: Path, said: Any) -> None:
-    """Raises OSError."""
+def write(path: Path, content: Any) -> None:
+    """Replace the file atomically and durably. Raises OSError."""
     fresh = path.with_name(f"{path.name}.new")
     with fresh.open("w") as file:
-        json.dump(said, file)
+        json.dump(content, file)
         file.flush()
         os.fsync(file.fileno())
     fresh.replace(path)
@@ -93,20 +93,20 @@ def write(path: Path, said: Any) -> None:
 
 # --- replication.note: what the policy must know after a restart ---
 #
-# Law: the age of the copy goes on growing while no daemon runs; over a boot, by this host's time of
-#      day. If that went backwards, the age is unknown.
+# Law: the copy keeps ageing while no daemon runs. Across a reboot the wall clock measures that; if
+#      it went backwards, the age is unknown.
 
 NOTE_FILE = "replication.note"
 NOTHING = Note(None, UNKNOWN_MS)
 
 
 class NoteFile:
-    def __init__(self, directory: Path, trouble: Callable[[str], None]) -> None:
+    def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
         """`directory`: HAD_STATE_DIR."""
-        self._file = JsonFile(directory / NOTE_FILE, trouble)
+        self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """As it would be if it were noted now. Raises NewerError."""
+        """The note, with its age brought up to date. Raises NewerError."""
         return self._file.read(take_note) or NOTHING
 
     def keep(self, note: Note) -> None:
@@ -133,14 +133,14 @@ def put_note(note: Note) -> dict[str, Any]:
     }
 
 
-def take_note(said: Any) -> Note:
-    known = said["known"]
+def take_note(content: Any) -> Note:
+    known = content["known"]
     version = Version(Term(known[0]), known[1], known[2]) if known else None
-    since_ms = wall_ms() - int(said["at_ms"])
-    if said.get("boot") == boot_id():
-        since_ms = boottime_ms() - int(said["uptime_ms"])
-    age = said["age_ms"] + since_ms if since_ms >= 0 else UNKNOWN_MS
-    return Note(version, Millis(min(age, UNKNOWN_MS)), Term(said["others"]))
+    since_ms = wall_ms() - int(content["at_ms"])
+    if content.get("boot") == boot_id():
+        since_ms = boottime_ms() - int(content["uptime_ms"])
+    age = content["age_ms"] + since_ms if since_ms >= 0 else UNKNOWN_MS
+    return Note(version, Millis(min(age, UNKNOWN_MS)), Term(content["others"]))
 
 
 # --- replication.unsaid: messages for people that no HAD was there to receive ---
@@ -148,43 +148,43 @@ def take_note(said: Any) -> Note:
 # They are kept for the log and history of the next HAD.
 #
 # Law 1: they outlive this process: HADs are stopped for a restore, and hosts with them, perhaps.
-# Law 2: of too many, the oldest are left out; all of them stand in our own log.
+# Law 2: if there are too many, the oldest are dropped. Our own log has all of them.
 # Law 3: they never prevent a start: a file that a newer release wrote is renamed.
 
 UNSENT_FILE = "replication.unsaid"
-MOST = 50
+MAX_UNSENT = 50
 
 
 class UnsentMessages:
-    def __init__(self, directory: Path, trouble: Callable[[str], None]) -> None:
+    def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
         """`directory`: HAD_STATE_DIR."""
         path = directory / UNSENT_FILE
-        self._file = JsonFile(path, trouble)
+        self._file = JsonFile(path, warn)
         try:
-            found = self._file.read(taken)
+            found = self._file.read(take_messages)
         except NewerError as error:
             found, aside = None, path.with_name(f"{UNSENT_FILE}.newer")
-            trouble(f"{error}; until then it is kept as {aside}")
-            with contextlib.suppress(OSError):  # Then nothing can be written to it, either.
+            warn(f"{error}; until then it is kept as {aside}")
+            with contextlib.suppress(OSError):  # Then we cannot overwrite it either.
                 path.replace(aside)
-        self._words = deque(found or (), MOST)
+        self._messages = deque(found or (), MAX_UNSENT)
 
     def keep(self, because: str, *, warning: bool) -> None:
-        """With the time: it is heard later."""
-        self._words.append((f"at {wall_clock()}: {because}", warning))
-        self._file.write(list(self._words))
+        """Store a message with the current time, because it is logged later."""
+        self._messages.append((f"at {wall_clock()}: {because}", warning))
+        self._file.write(list(self._messages))
 
     def take(self) -> list[tuple[str, bool]]:
-        """For a HAD that is there now: its words, whether they warn; oldest first."""
-        words = list(self._words)
-        if words:
-            self._words.clear()
+        """Remove and return all messages as (text, is a warning), oldest first."""
+        messages = list(self._messages)
+        if messages:
+            self._messages.clear()
             self._file.write([])
-        return words
+        return messages
 
     def close(self) -> None:
         self._file.close()
 
 
-def taken(said: Any) -> list[tuple[str, bool]]:
-    return [(str(because), bool(warning)) for because, warning in said]
+def take_messages(content: Any) -> list[tuple[str, bool]]:
+    return [(str(because), bool(warning)) for because, warning in content]

@@ -1,9 +1,9 @@
 """The connection with the HAD of this member: one stream over the Unix socket, opened by HAD.
 
 Law 1: HAD gets a message at least every second; after three without one it counts us as dead.
-Law 2: of two streams the newer one counts: HAD was restarted.
-Law 3: what HAD must know is sent again on every new stream; answers go to the stream that asked.
-Law 4: what people must know waits until a HAD is connected.
+Law 2: a new stream replaces the old one: HAD was restarted.
+Law 3: the last report is repeated on every new stream; answers go to the stream that asked.
+Law 4: messages for operators wait until a HAD is connected.
 """
 
 import asyncio
@@ -32,25 +32,25 @@ from hadelect.runtime.fields import (
 )
 from hadelect.runtime.session import STREAM_ERRORS
 
-WORD_SECONDS = 0.8  # Between two words to HAD, at the longest.
-LAST_WORD_SECONDS = 0.3
-MOST_WAITING = 200  # Words that HAD has not read; then its stream ends.
+HEARTBEAT_SECONDS = 0.8  # The longest time between two messages to HAD.
+LAST_WRITE_SECONDS = 0.3
+MAX_WAITING = 200  # With more unread messages, HAD's stream is ended.
 
 
 class LocalHad:
-    """To be made inside a running loop."""
+    """Create it inside a running event loop."""
 
     def __init__(
         self,
         pool: str,
         me: Name,
-        hear: Callable[[Event], None],
+        submit: Callable[[Event], None],
         counts: Callable[[], pb.Counts],
         unsent: UnsentMessages,
     ) -> None:
         self._pool = pool
         self._me = me
-        self._hear = hear
+        self._submit = submit
         self._counts = counts
         self._unsent = unsent
         self._current: HadStream | None = None
@@ -66,10 +66,10 @@ class LocalHad:
 
     @property
     def controllee_may_run(self) -> bool:
-        """It was started under this leadership, and its end was not told."""
+        """It was started under this leadership, and HAD has not reported its end."""
         return self.told.leads and self.told.started and not self._flushing
 
-    # --- what the policy says ------------------------------------------------------------------
+    # --- Messages to HAD ---
 
     def report(self, replica: Replica) -> None:
         self._replica = replica
@@ -79,41 +79,41 @@ class LocalHad:
     def errand_done(self, effect: effects.ErrandDone) -> None:
         because = effect.because[:MAX_WORDS]
         if effect.ok:
-            self._say(pb.ToHad(done=pb.Done(id=effect.id, because=because)))
+            self._send(pb.ToHad(done=pb.Done(id=effect.id, because=because)))
         else:
-            self._say(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
+            self._send(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
 
     def tell(self, because: str, *, warning: bool) -> None:
-        """What people must know, for HAD's log and history; now, or when there is one."""
+        """Send a line for HAD's log and history, now or when a HAD connects."""
         if self._current is None:
             self._unsent.keep(because, warning=warning)
-        self._say(pb.ToHad(said=pb.Said(because=because[:MAX_WORDS], warning=warning)))
+        self._send(pb.ToHad(said=pb.Said(because=because[:MAX_WORDS], warning=warning)))
 
-    def _say(self, word: pb.ToHad) -> None:
+    def _send(self, message: pb.ToHad) -> None:
         if self._current is not None:
-            self._current.say(word)
+            self._current.send(message)
 
     def close(self) -> None:
         if self._current is not None:
             self._current.end()
 
-    # --- the stream ----------------------------------------------------------------------------
+    # --- The stream ---
 
     async def follow(self, _requests: Any, context: Any) -> None:
-        """The Follow call, with words as bytes."""
+        """The Follow call; its messages are bytes."""
         if not str(context.peer()).startswith("unix:"):
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, "by the Unix socket only")
         stream = HadStream(context, self._counts)
         before, self._current = self._current, stream
         if before is not None:
             before.end()
-            self._forget()
+            self._on_disconnect()
         self.note("the HAD of this member is connected")
         if self._replica is not None:
             stream.report(self._replica)
         why = "it ended the stream"
         try:
-            await stream.converse(self._take)
+            await stream.run(self._on_message)
         except ProtocolError as error:
             why = str(error)
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
@@ -121,62 +121,62 @@ class LocalHad:
             if self._current is stream:
                 self._current = None
                 self.note(f"the HAD of this member is not connected: {why}")
-                self._forget()
+                self._on_disconnect()
 
-    def _forget(self) -> None:
-        """A new stream may be another HAD's, which numbers its errands from 1 again."""
+    def _on_disconnect(self) -> None:
+        """A new stream may be another HAD's, which numbers its requests from 1 again."""
         self.told, self._flushing = Told(None), False
-        self._hear(HadGone())
+        self._submit(HadGone())
 
-    def _take(self, data: bytes) -> None:
+    def _on_message(self, data: bytes) -> None:
         """Raises ProtocolError."""
-        said = parsed(pb.FromHad, data)
-        assert isinstance(said, pb.FromHad)
-        if said.protocol != PROTOCOL:
-            raise ProtocolError(f"protocol {said.protocol}, we speak {PROTOCOL}: restart both")
-        if said.pool != self._pool or said.member != self._me:
+        message = parsed(pb.FromHad, data)
+        assert isinstance(message, pb.FromHad)
+        if message.protocol != PROTOCOL:
+            raise ProtocolError(f"protocol {message.protocol}, we speak {PROTOCOL}: restart both")
+        if message.pool != self._pool or message.member != self._me:
             raise ProtocolError(
                 f"this is the replication daemon of {self._me} in pool {self._pool}, not of"
-                f" {said.member[:255]!r} in {said.pool[:255]!r}"
+                f" {message.member[:255]!r} in {message.pool[:255]!r}"
             )
         for because, warning in self._unsent.take():
             self.tell(because, warning=warning)
-        if said.HasField("daemons"):
-            self.follow_members(take_daemons(said.daemons))
-        event = event_of(said)
+        if message.HasField("daemons"):
+            self.follow_members(take_daemons(message.daemons))
+        event = event_of(message)
         if event is None:
-            return  # Not for the policy, or a later version's word.
+            return  # Not for the policy, or a message of a later release.
         if isinstance(event, Told):
             self.told = event
             self._flushing = self._flushing and event.leads
         if isinstance(event, Flush):
             self._flushing = True
-        self._hear(event)
+        self._submit(event)
 
 
-def event_of(said: pb.FromHad) -> Event | None:
-    """None: a word that is no event, or that we do not know. Raises ProtocolError."""
+def event_of(message: pb.FromHad) -> Event | None:
+    """None if the message is unknown or no event. Raises ProtocolError."""
 
     def number(value: int, what: str) -> int:
         return bounded(value, what, MAX_NUMBER)
 
-    match said.WhichOneof("message"):
+    match message.WhichOneof("message"):
         case "told":
-            told = said.told
+            told = message.told
             leader = Name(text(told.leader, "leader")) if told.leader else None
             term = Term(number(told.term, "term"))
             return Told(leader, term, leads=told.leads, started=told.started)
         case "prepare":
-            ask = said.prepare
+            ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None
             term, after = Term(number(ask.term, "term")), Term(number(ask.after, "after"))
             return Prepare(number(ask.id, "id"), term, known, after)
         case "flush":
-            flush = said.flush
+            flush = message.flush
             successor = Name(text(flush.successor, "successor")) if flush.successor else None
             return Flush(number(flush.id, "id"), Term(number(flush.term, "term")), successor)
         case "cancel":
-            return Unwanted(number(said.cancel.id, "id"))
+            return Unwanted(number(message.cancel.id, "id"))
     return None
 
 
@@ -196,17 +196,17 @@ class HadStream:
         self._replica = replica
         self._wanted.set()
 
-    def say(self, word: pb.ToHad) -> None:
-        self._waiting.append(word)
+    def send(self, message: pb.ToHad) -> None:
+        self._waiting.append(message)
         self._wanted.set()
-        if len(self._waiting) > MOST_WAITING:
+        if len(self._waiting) > MAX_WAITING:
             self.end()
 
     def end(self) -> None:
         self._ended.set()
 
-    async def converse(self, take: Callable[[bytes], None]) -> None:
-        """Until either side ends it. Raises ProtocolError."""
+    async def run(self, take: Callable[[bytes], None]) -> None:
+        """Read and write until either side ends the stream. Raises ProtocolError."""
         loop = asyncio.get_running_loop()
         ended = loop.create_task(self._ended.wait())
         reader = loop.create_task(self._read_all(take))
@@ -214,10 +214,10 @@ class HadStream:
         tasks = (ended, reader, writer)
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:  # A write that is broken off would leave no room for the call's own last word.
+        finally:  # Let a write finish: after a cancelled one, the call's status cannot be sent.
             self._ended.set()
             self._wanted.set()
-            await asyncio.wait((writer,), timeout=LAST_WORD_SECONDS)
+            await asyncio.wait((writer,), timeout=LAST_WRITE_SECONDS)
             for task in tasks:
                 task.cancel()
             outcomes = await asyncio.gather(*tasks, return_exceptions=True)
@@ -234,21 +234,21 @@ class HadStream:
 
     async def _write_all(self) -> None:
         loop = asyncio.get_running_loop()
-        counts_at = loop.time() + WORD_SECONDS
+        counts_at = loop.time() + HEARTBEAT_SECONDS
         while not self._ended.is_set():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(WORD_SECONDS):
+                async with asyncio.timeout(HEARTBEAT_SECONDS):
                     await self._wanted.wait()
-            if loop.time() >= counts_at:  # However often there is something else to say.
-                counts_at = loop.time() + WORD_SECONDS
+            if loop.time() >= counts_at:  # Even if other messages keep the stream busy.
+                counts_at = loop.time() + HEARTBEAT_SECONDS
                 await self._write(pb.ToHad(counts=self._counts()))
             self._wanted.clear()
-            # What was reported comes before the answer that it belongs to.
+            # A report must arrive before the answer that depends on it.
             replica, self._replica = self._replica, None
             if replica is not None:
                 await self._write(pb.ToHad(replica=put_replica(replica)))
             while self._waiting:
                 await self._write(self._waiting.popleft())
 
-    async def _write(self, word: pb.ToHad) -> None:
-        await self._stream.write(word.SerializeToString())
+    async def _write(self, message: pb.ToHad) -> None:
+        await self._stream.write(message.SerializeToString())

@@ -1,7 +1,7 @@
 """What a version is made of: entries, their blocks, and the digests over them.
 
-Law 1: names are bytes, relative to their root, and never lead out of it (`checked`).
-Law 2: the digest of a set says all that a scheduler can tell apart (names, kinds, modes, owners,
+Law 1: names are bytes, relative to their root, and never lead out of it (`check_entry`).
+Law 2: the digest of a version covers all that a scheduler can see (names, kinds, modes, owners,
        sizes, targets, contents) and nothing else (no inodes, no order of arrival). Times are
        replicated beside it: two versions may differ in them alone.
 Law 3: of a file that both sides know, only the blocks that differ are named.
@@ -16,23 +16,24 @@ from hadelect.core.frozen import dataclass
 
 BLOCK = 64 * 1024  # Bytes; the last block of a file is shorter.
 DIGEST = 32  # Bytes of a BLAKE3 digest.
+SUM = 16  # Bytes of a checksum (blocks.py).
 BUCKETS = 256  # A change re-hashes the entries of one bucket only.
 RUN = 16  # Blocks of one BlockRef at most: 1 MiB.
 PART = 2048  # Blocks named by one EntryChange at most: 64 KiB of digests, 128 MiB of a file.
 
-MAX_PATH = 4096 - 256  # Bytes: what the system takes, less the path of the root itself.
+MAX_PATH = 4096 - 256  # Bytes: the system's limit, less room for the path of the root.
 MAX_NAME = 255
 MAX_TARGET = 4095
 MAX_SIZE = 1 << 47  # 128 TiB
-MAX_ID = (1 << 32) - 2  # uid, gid; the last one means "nobody asked".
+MAX_ID = (1 << 32) - 2  # Of a uid or gid. The next value means "unchanged" to chown.
 
 
 class Refused(Exception):
-    """A peer's manifest or block is not what it must be; nothing of it was installed."""
+    """A peer's manifest or block is invalid; nothing of it was installed."""
 
 
 class Kind(IntEnum):
-    """The numbers of the wire."""
+    """The values are those on the wire."""
 
     FILE = 1
     DIRECTORY = 2
@@ -101,34 +102,34 @@ def bucket_of(root: int, path: bytes) -> int:
 
 
 def header_hash(change: EntryChange) -> blake3:
-    """The digest of an entry is this, updated with all digests of its content."""
+    """The hash of an entry's header. Updated with all block digests, it gives the entry digest."""
     header = f"{change.root} {change.kind.value} {change.mode} {change.uid} {change.gid} "
     lengths = f"{change.size} {len(change.path)} {len(change.target)}\0"
     return blake3((header + lengths).encode() + change.path + change.target)
 
 
 def bucket_digest(entries: Iterable[bytes]) -> bytes:
-    """Of the digests of one bucket's entries, in ascending order."""
+    """Hash the digests of one bucket's entries, given in ascending order."""
     return blake3(b"".join(entries)).digest()
 
 
-def set_digest(buckets: bytes) -> str:
-    """Of the set: over its 256 bucket digests; hex."""
+def version_digest(buckets: bytes) -> str:
+    """The digest of a version, in hex, from its 256 bucket digests."""
     return blake3(buckets).hexdigest()
 
 
-def checked(change: EntryChange, roots: int) -> EntryChange:
-    """The same, if it can be an entry of a set of so many roots. Raises Refused."""
-    why = _wrong(change, roots)
+def check_entry(change: EntryChange, roots: int) -> EntryChange:
+    """Raises Refused unless the entry is valid for a STATE_FILE with so many roots."""
+    why = _entry_error(change, roots)
     if why:
         raise Refused(f"entry {change.path[:200]!r} of root {change.root}: {why}")
     return change
 
 
-def _wrong(change: EntryChange, roots: int) -> str:
+def _entry_error(change: EntryChange, roots: int) -> str:
     if not 0 <= change.root < roots:
         return f"there are {roots} roots here: is STATE_FILE the same on all members?"
-    if why := _wrong_path(change.path):
+    if why := _path_error(change.path):
         return why
     if change.kind is Kind.SYMLINK:
         if not change.path:
@@ -143,10 +144,10 @@ def _wrong(change: EntryChange, roots: int) -> str:
         return f"owner {change.uid}:{change.gid}"
     if not -(1 << 63) <= change.mtime_ns < 1 << 63:
         return "its time of modification is none"
-    return _wrong_blocks(change)
+    return _blocks_error(change)
 
 
-def _wrong_path(path: bytes) -> str:
+def _path_error(path: bytes) -> str:
     if not path:
         return ""
     if len(path) > MAX_PATH:
@@ -157,7 +158,7 @@ def _wrong_path(path: bytes) -> str:
     return ""
 
 
-def _wrong_blocks(change: EntryChange) -> str:
+def _blocks_error(change: EntryChange) -> str:
     if change.kind is not Kind.FILE:
         return "only a file has blocks" if change.size or change.blocks or change.more else ""
     if not 0 <= change.size <= MAX_SIZE:

@@ -1,6 +1,6 @@
-"""What a scrape of REPLICATION_HTTP_ADDRESS sees: this member's copy, and what was done for it.
+"""The metrics at REPLICATION_HTTP_ADDRESS: this member's copy, and the work done for it.
 
-Law: names that HAD's /metrics has too mean the same there; the rest is the daemon's.
+Law: a metric that HAD also has means the same in both.
 """
 
 import resource
@@ -86,7 +86,7 @@ class Metrics:
         self.lines_dropped = gauge("lines_dropped", "What a slow disk cost.", "of")
         gauge("build_info", "Always 1.", "version").labels(__version__).set(1)
 
-    # --- counted where it happens ---
+    # --- Counted where it happens ---
 
     def sent(self, size: int) -> None:
         self.bytes_out += size
@@ -114,7 +114,7 @@ class Metrics:
     def late(self, seconds: float) -> None:
         self._loop_lag.observe(max(0.0, seconds))
 
-    # --- read when somebody scrapes ---
+    # --- Read at each scrape ---
 
     def text(self, replica: Replica, connected: Mapping[Name, bool]) -> bytes:
         version = replica.version

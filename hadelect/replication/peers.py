@@ -21,7 +21,7 @@ from hadelect.core.versions import Line
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
-from hadelect.replication.wire import NONCE, PROTOCOL, Greeting, Opened
+from hadelect.replication.wire import NONCE, PROTOCOL, Envelope, Greeting
 from hadelect.runtime import transport
 from hadelect.runtime.fields import ProtocolError
 from hadelect.runtime.handshake import HandshakeLimit, admits
@@ -31,7 +31,7 @@ from hadelect.runtime.session import STREAM_ERRORS, StreamEnded, reason
 from hadelect.runtime.tls import Credentials
 from hadelect.runtime.transport import Options
 
-# --- Seals: proof that a message or a question comes from a member of this pool (keyed BLAKE3) ---
+# --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
 #
 # Law 1: the key never leaves this object; seals are compared in constant time.
 # Law 2: every kind of seal has its own prefix, and every part its length: no two contents share
@@ -51,17 +51,17 @@ class Seal:
         self._pool = pool.encode()
 
     def of_line(self, line: Line) -> bytes:
-        """Of a version: by its digest of the whole set, too. Earlier releases know of no stores."""
+        """Seal a version and, by its digest, its content. No store numbers: old peers lack them."""
         version = line.version
         ends = " ".join(f"{end.term}.{end.sequence}" for end in line.ends)
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
     def of_word(self, stream: bytes, sender: Name, number: int, said: bytes) -> bytes:
-        """Of the n-th word that `sender` says; `stream`: what both sides said in greeting."""
+        """Seal the n-th message of `sender`. `stream` is the transcript of both greetings."""
         return self._of(b"word", stream, sender.encode(), str(number).encode(), said)
 
     def of_asker(self, sender: Name, life: bytes) -> bytes:
-        """Of a question of `sender` to the daemon with that life."""
+        """Seal a request of `sender` to the daemon with that `life`."""
         return self._of(b"asker", sender.encode(), life)
 
     def _of(self, *parts: bytes) -> bytes:
@@ -73,22 +73,22 @@ class Seal:
 
 
 def read_key(path: Path | None) -> bytes:
-    """What is in REPLICATION_KEY_FILE. Raises OSError."""
+    """The content of REPLICATION_KEY_FILE. Raises OSError."""
     return path.read_bytes() if path is not None else b""
 
 
-# --- Admission: which daemons may connect and ask ---
+# --- Admission: which daemons may connect and send requests ---
 #
-# A refusal says why, in words.
+# Every refusal gives its reason.
 
 
 class HandshakeRefused(Exception):
-    """This peer must not take part; the reason in words."""
+    """The peer is not admitted; the message says why."""
 
 
 @dataclasses.dataclass
 class LocalMember:
-    """What this daemon brings to every connection."""
+    """This daemon's identity and credentials."""
 
     pool: str
     me: Name
@@ -104,7 +104,7 @@ class LocalMember:
         return tuple(name for name in self.members if name != self.me)
 
     def admit(self, sender: Name, context: Any, host: str) -> None:
-        """With TLS: the certificate of the caller is its own. Raises HandshakeRefused."""
+        """With TLS, check that the caller's certificate is for `host`. Raises HandshakeRefused."""
         if self.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -113,12 +113,12 @@ class LocalMember:
             raise HandshakeRefused(f"the certificate of {sender} is for {shown}")
 
     def asker(self, life: bytes) -> pb.Asker:
-        """For a question to the daemon with that life."""
+        """Our credentials for a request to the daemon with that `life`."""
         seal = self.seal.of_asker(self.me, life)
         return pb.Asker(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal)
 
     def answerable(self, asker: pb.Asker) -> Name:
-        """The member that asks. Raises HandshakeRefused."""
+        """Check the credentials of a request and return its sender. Raises HandshakeRefused."""
         name = Name(asker.sender)
         if asker.pool != self.pool or name not in self.peers:
             raise HandshakeRefused(
@@ -136,8 +136,8 @@ class LocalMember:
         return name
 
 
-def check_protocol(opened: Opened, where: str) -> None:
-    """Before its greeting is read: another protocol's may be anything. Raises HandshakeRefused."""
+def check_protocol(opened: Envelope, where: str) -> None:
+    """Call before parsing the greeting, which depends on the protocol. Raises HandshakeRefused."""
     if opened.protocol != PROTOCOL:
         age = "a newer" if opened.protocol > PROTOCOL else "an older"
         raise HandshakeRefused(
@@ -146,14 +146,14 @@ def check_protocol(opened: Opened, where: str) -> None:
         )
 
 
-def check_greeting(ours: LocalMember, opened: Opened, greeting: Greeting, where: str) -> None:
+def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
     """Raises HandshakeRefused."""
-    because = _objection(ours, opened, greeting, where)
+    because = _greeting_error(ours, opened, greeting, where)
     if because:
         raise HandshakeRefused(because)
 
 
-def _objection(ours: LocalMember, opened: Opened, greeting: Greeting, where: str) -> str:
+def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> str:
     sender = f"{opened.sender} at {where}"
     if opened.pool != ours.pool:
         return f"{sender} is of pool {opened.pool}, we are of {ours.pool}; correct HAD_POOL"
@@ -183,17 +183,17 @@ def _objection(ours: LocalMember, opened: Opened, greeting: Greeting, where: str
 
 # --- One stream between two daemons, after the greetings ---
 #
-# Law 1: every message is sealed for this stream and its place in it; the first that is not ends the
+# Law 1: every message is sealed for this stream and its position in it. A wrong seal ends the
 #        stream.
-# Law 2: an advert that still waits is replaced by a newer one: a peer that does not read costs one.
-# Law 3: however it ends, `converse` returns the reason; what a peer sends never raises beyond it.
+# Law 2: a newer advert replaces one that still waits, so a slow peer costs memory for only one.
+# Law 3: `run` returns why the stream ended. Nothing that a peer sends makes it raise.
 
 SILENT_SECONDS = 10.0  # Nothing heard for so long: the stream is dead, whatever TCP says.
 
 
 @dataclass(frozen=True, slots=True)
 class MessageSealer:
-    """What a daemon puts on every word."""
+    """Seals outgoing messages and checks the seals of incoming ones."""
 
     pool: str
     me: Name
@@ -204,18 +204,18 @@ class MessageSealer:
         word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=said)
         return word.SerializeToString()
 
-    def sealed(self, opened: Opened, stream: bytes, number: int) -> bool:
+    def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
         expected = self.seal.of_word(stream, opened.sender, number, opened.said)
         return secrets.compare_digest(opened.seal, expected)
 
 
 def transcript(greetings: tuple[bytes, bytes]) -> bytes:
-    """What the words of a stream are sealed for: what the dialler said, then the other side."""
+    """Both greetings, the dialler's first. All later messages are sealed with this."""
     return b"".join(len(said).to_bytes(4, "big") + said for said in greetings)
 
 
-async def read_word(stream: Any) -> Opened:
-    """The next word. Raises StreamEnded, ProtocolError."""
+async def read_word(stream: Any) -> Envelope:
+    """Raises StreamEnded, ProtocolError."""
     try:
         data = await stream.read()
     except STREAM_ERRORS as error:
@@ -233,7 +233,7 @@ async def write_word(stream: Any, data: bytes) -> None:
         raise StreamEnded(reason(error)) from None
 
 
-class Conversation:
+class PeerStream:
     """Adverts both ways, after both greetings."""
 
     def __init__(self, stream: Any, sealer: MessageSealer, peer: Name, transcript: bytes) -> None:
@@ -253,7 +253,7 @@ class Conversation:
         if not self._ended.done():
             self._ended.set_result(because)
 
-    async def converse(self, heard: Callable[[Advert], None]) -> str:
+    async def run(self, heard: Callable[[Advert], None]) -> str:
         """Read and write until the end; returns why it ended."""
         loop = asyncio.get_running_loop()
         reader = loop.create_task(self._read_all(heard))
@@ -308,7 +308,7 @@ class Conversation:
 # --- The streams to all peers: one per pair; the member of lower priority dials ---
 #
 # Law 1: a peer that is down costs nothing but its own retries.
-# Law 2: a refused peer is told why, in words, and tried again slowly.
+# Law 2: a refused peer is told why, and tried again slowly.
 # Law 3: of two streams of one peer the newer one counts.
 # Law 4: whatever a peer does, it makes few lines in the log.
 # Law 5: a member that was removed gets nothing more.
@@ -321,15 +321,15 @@ BEAT_MS, SILENT_MS = 500, 3000  # For the connection's own keepalive; it only cl
 FIRST_BACKOFF, LONGEST_BACKOFF, REFUSED_SECONDS = 0.05, 1.0, 5.0
 STEADY_SECONDS = 1.0  # A stream that lived shorter was no success: the next one waits longer.
 MAX_MESSAGE = 8 << 20  # Bytes; of a BlocksPart, the longest.
-LOOKAHEAD = 4 << 20  # Bytes on their way: a window that gRPC sizes itself grows without bound.
+LOOKAHEAD = 4 << 20  # Bytes in flight. If gRPC sizes the window, it grows without bound.
 
 
 class Unreachable(Exception):
-    """No conversation came about, or none that lasted; the reason in words."""
+    """The stream could not be opened, or ended at once; the message says why."""
 
 
 class StreamListener(Protocol):
-    """Is told what the streams bring."""
+    """Receives the events of all streams."""
 
     def peer_up(self, name: Name) -> None: ...
     def peer_down(self, name: Name, because: str) -> None: ...
@@ -340,15 +340,15 @@ class StreamListener(Protocol):
 
 @dataclasses.dataclass
 class Link:
-    """One peer: its stream, if there is one, and what was last said of it."""
+    """One peer: its stream, if any, and its last known state."""
 
     name: Name
-    said: "RateLimited[str]"
-    conversation: Conversation | None = None
+    log: "RateLimited[str]"
+    peer_stream: PeerStream | None = None
     channel: grpc.aio.Channel | None = None
     life: bytes = b""
     trouble: str = "not reached yet"
-    advert: Advert | None = None  # Its last, on this stream.
+    advert: Advert | None = None  # The last one on this stream.
 
 
 def options() -> Options:
@@ -369,7 +369,7 @@ class Peers:
         self._dialling: set[Name] = set()
         self._tasks = asyncio.TaskGroup()  # Started by run().
         self._runs = False
-        self._strange = RateLimited[str](
+        self._log_refusal = RateLimited[str](
             lambda text, more: listener.note(and_more(text, more), warning=True)
         )
         self._handshake_limit = HandshakeLimit()
@@ -379,27 +379,27 @@ class Peers:
         note = self._listener.note
         return Link(name, RateLimited[str](lambda text, more: note(and_more(text, more))))
 
-    # --- for the others ------------------------------------------------------------------------
+    # --- Used by the rest of the daemon ---
 
     def announce(self, to: Name, advert: Advert) -> None:
-        """Lost if there is no stream."""
-        conversation = self._links[to].conversation
-        if conversation is not None:
-            conversation.put(advert)
+        """The advert is dropped if there is no stream."""
+        peer_stream = self._links[to].peer_stream
+        if peer_stream is not None:
+            peer_stream.put(advert)
 
     def connected(self, name: Name) -> bool:
-        return self._links[name].conversation is not None
+        return self._links[name].peer_stream is not None
 
     def trouble(self, name: Name) -> str:
         """Why there is no stream; "": there is one."""
         return "" if self.connected(name) else self._links[name].trouble
 
     def advert(self, name: Name) -> Advert | None:
-        """Its last, on the stream that there is or was."""
+        """The peer's last advert, even if its stream has ended."""
         return self._links[name].advert
 
     def life(self, name: Name) -> bytes:
-        """Of the daemon at the other end; empty: no stream."""
+        """The random id of the peer's process; empty without a stream."""
         return self._links[name].life if self.connected(name) else b""
 
     async def channel(self, name: Name) -> grpc.aio.Channel:
@@ -410,27 +410,27 @@ class Peers:
         return transport.dial(endpoint, self._book.host(name), options(), self._local.tls)
 
     def unanswered(self, name: Name) -> None:
-        """Nobody is there: another of its addresses is tried next."""
+        """The peer did not answer: try another of its addresses next."""
         self._book.unanswered(name)
 
     def follow(self, members: tuple[Name, ...]) -> None:
-        """The pool has these members: dial new ones, leave those that were removed."""
+        """Dial new members and disconnect removed ones."""
         self._local.members = members
         for name in self._local.peers:
             if name not in self._links:
                 self._links[name] = self._new_link(name)
         for link in self._links.values():  # Those of removed members stay: transfers ask for them.
-            if link.conversation is not None and link.name not in members:
-                link.conversation.end("it is no member of the pool any more")
+            if link.peer_stream is not None and link.name not in members:
+                link.peer_stream.end("it is no member of the pool any more")
         self._dial()
 
     def close(self) -> None:
         self._closing = True
         for link in self._links.values():
-            if link.conversation is not None:
-                link.conversation.end("this daemon ends")
+            if link.peer_stream is not None:
+                link.peer_stream.end("this daemon ends")
 
-    # --- dialling ------------------------------------------------------------------------------
+    # --- Dialling ---
 
     async def run(self) -> None:
         """Keep a stream to every peer of higher priority, for ever."""
@@ -443,14 +443,16 @@ class Peers:
         for name in self._seniors() if self._runs else ():
             if name not in self._dialling:
                 self._dialling.add(name)
-                self._tasks.create_task(self._keep(self._links[name]), name=f"dial {name}")
+                self._tasks.create_task(
+                    self._keep_connected(self._links[name]), name=f"dial {name}"
+                )
 
     def _seniors(self) -> tuple[Name, ...]:
         members = self._local.members
         return members[: members.index(self._local.me)]
 
-    async def _keep(self, link: Link) -> None:
-        """Until it is no longer ours to dial."""
+    async def _keep_connected(self, link: Link) -> None:
+        """Redial the peer for as long as it has a higher priority."""
         backoff = wait_random_exponential(multiplier=FIRST_BACKOFF, max=LONGEST_BACKOFF)
 
         def pause(state: RetryCallState) -> float:
@@ -461,11 +463,11 @@ class Peers:
         while not self._closing and link.name in self._seniors():
             async for attempt in AsyncRetrying(retry=expected, wait=pause):
                 with attempt:
-                    await self._visit(link)
+                    await self._connect(link)
             await asyncio.sleep(random.uniform(0.01, 0.05))  # noqa: S311 - no busy loop.
         self._dialling.discard(link.name)
 
-    async def _visit(self, link: Link) -> None:
+    async def _connect(self, link: Link) -> None:
         """One connection. Raises Unresolvable, Unreachable, HandshakeRefused."""
         if link.name not in self._seniors():
             return
@@ -474,7 +476,7 @@ class Peers:
             async with await self.channel(link.name) as channel:
                 await self._greet(link, channel)
         except (Unreachable, Unresolvable) as error:
-            self._say_trouble(link, str(error))
+            self._report_down(link, str(error))
             raise
         except HandshakeRefused as error:
             self._refuse(error, link)
@@ -489,10 +491,10 @@ class Peers:
             async with asyncio.timeout(min(GREETING_SECONDS, self._local.connection_timeout)):
                 await write_word(call, self._sealer.word(mine, b"", 0))
                 opened = await read_word(call)
-            greeting = self._judge(opened, where)
+            greeting = self._verify_greeting(opened, where)
             if opened.sender != link.name:
-                words_ = f"{opened.sender} answers at {where}; correct REPLICATION_LIST or DNS"
-                raise Unreachable(words_)
+                why = f"{opened.sender} answers at {where}; correct REPLICATION_LIST or DNS"
+                raise Unreachable(why)
             stream = transcript((mine, opened.said))
             await write_word(call, self._sealer.word(b"", stream, 0))
         except TimeoutError:
@@ -504,14 +506,14 @@ class Peers:
         except ProtocolError as error:
             self._listener.refused("junk")
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None
-        lived = await self._converse(link, call, greeting, stream)
+        lived = await self._run_stream(link, call, greeting, stream)
         if lived < STEADY_SECONDS:
             raise Unreachable(link.trouble)
 
-    # --- accepting -----------------------------------------------------------------------------
+    # --- Accepting ---
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """The Watch call, with words as bytes."""
+        """The Watch call; its messages are bytes."""
         address = transport.caller(context)
         if not address or self._closing:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not here, not now")
@@ -519,26 +521,26 @@ class Peers:
         link: Link | None = None
         try:
             async with self._handshake_limit.within(GREETING_SECONDS, address):
-                mine, opened = await self._welcome(context)
+                mine, opened = await self._exchange_greetings(context)
                 link = self._links.get(opened.sender)
-                greeting = self._judge(opened, address)
+                greeting = self._verify_greeting(opened, address)
                 self._local.admit(opened.sender, context, self._book.host(opened.sender))
                 stream = transcript((opened.said, mine))
-                await self._proved(context, opened.sender, greeting, stream)
+                await self._check_proof(context, opened.sender, greeting, stream)
         except (StreamEnded, ProtocolError, TimeoutError) as error:
             self._listener.refused("junk")
             why = str(error) or "no greeting in time"
-            self._strange(f"{address} is refused: {why}")
+            self._log_refusal(f"{address} is refused: {why}")
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
             return
         except HandshakeRefused as error:
             self._refuse(error, link)
             return
         self._book.found(opened.sender, address)
-        await self._converse(self._links[opened.sender], context, greeting, stream)
+        await self._run_stream(self._links[opened.sender], context, greeting, stream)
 
-    async def _welcome(self, context: Any) -> tuple[bytes, Opened]:
-        """Greeting for greeting. Raises StreamEnded, ProtocolError."""
+    async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
+        """Read the caller's greeting and send ours. Raises StreamEnded, ProtocolError."""
         mine = self._greeting()
         opened = await read_word(context)
         if opened.protocol == PROTOCOL:
@@ -546,8 +548,10 @@ class Peers:
         await write_word(context, self._sealer.word(mine, b"", 0))
         return mine, opened
 
-    async def _proved(self, context: Any, sender: Name, greeting: Greeting, stream: bytes) -> None:
-        """It has the key now, not once. Raises StreamEnded, ProtocolError."""
+    async def _check_proof(
+        self, context: Any, sender: Name, greeting: Greeting, stream: bytes
+    ) -> None:
+        """Check that the caller has the key and is no replay. Raises StreamEnded, ProtocolError."""
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
             raise ProtocolError(
@@ -556,7 +560,7 @@ class Peers:
                 " install the same release on both"
             )
 
-    # --- both ----------------------------------------------------------------------------------
+    # --- Dialling and accepting ---
 
     def _greeting(self) -> bytes:
         ours = self._local
@@ -565,7 +569,7 @@ class Peers:
         )
         return wire.put_greeting(greeting)
 
-    def _judge(self, opened: Opened, where: str) -> Greeting:
+    def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
         """Raises HandshakeRefused, ProtocolError."""
         check_protocol(opened, where)
         greeting = wire.take_greeting(opened.said)
@@ -577,40 +581,40 @@ class Peers:
             )
         return greeting
 
-    async def _converse(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
-        """Until it ends; returns how many seconds it lived."""
-        conversation = Conversation(call, self._sealer, link.name, stream)
-        if link.conversation is not None:
-            link.conversation.end("a newer stream of the same daemon")
-        link.conversation, link.life = conversation, greeting.life
+    async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
+        """Run the stream to its end and return its duration in seconds."""
+        peer_stream = PeerStream(call, self._sealer, link.name, stream)
+        if link.peer_stream is not None:
+            link.peer_stream.end("a newer stream of the same daemon")
+        link.peer_stream, link.life = peer_stream, greeting.life
         link.trouble, link.advert = "", None
-        link.said(f"the replication daemon of {link.name} is connected")
+        link.log(f"the replication daemon of {link.name} is connected")
         began = asyncio.get_running_loop().time()
         self._listener.peer_up(link.name)
         why = "the connection closed"
         try:
-            why = await conversation.converse(lambda advert: self._heard(link, advert))
+            why = await peer_stream.run(lambda advert: self._heard(link, advert))
         finally:  # gRPC cancels the handler of a caller that is gone.
-            if link.conversation is conversation:
-                link.conversation = None
-                self._say_trouble(link, why or "the connection closed")
+            if link.peer_stream is peer_stream:
+                link.peer_stream = None
+                self._report_down(link, why or "the connection closed")
         return asyncio.get_running_loop().time() - began
 
     def _heard(self, link: Link, advert: Advert) -> None:
         link.advert = advert
         self._listener.heard(link.name, advert)
 
-    def _say_trouble(self, link: Link, because: str) -> None:
-        """Told when it changes, not at every attempt."""
+    def _report_down(self, link: Link, because: str) -> None:
+        """Report a reason only when it changes, not at every attempt."""
         if because != link.trouble and not self._closing:
             link.trouble = because
-            link.said(f"the replication daemon of {link.name} is not connected: {because}")
+            link.log(f"the replication daemon of {link.name} is not connected: {because}")
             self._listener.peer_down(link.name, because)
 
     def _refuse(self, error: HandshakeRefused, link: Link | None) -> None:
-        """`link`: of whom it says that it is; what it has is not touched."""
+        """`link`: of the member that the peer claims to be. Its open stream is left alone."""
         self._listener.refused("unwelcome")
-        if link is not None and link.conversation is None:
+        if link is not None and link.peer_stream is None:
             link.trouble = str(error)
             self._listener.peer_down(link.name, link.trouble)
-        self._strange(f"refused: {error}")
+        self._log_refusal(f"refused: {error}")

@@ -1,8 +1,8 @@
 """The shadow: the complete second copy beside every root, patched from one version to another.
 
-Law 1: what is written over and is needed by a version that is kept goes to a pack first.
-Law 2: what the catalog says of the shadow is believed only of a file that looks as we left it;
-       every other one is read and hashed. So a patch that broke off is simply done again.
+Law 1: a block that a kept version needs is copied to a pack before it is overwritten.
+Law 2: the catalog is trusted only for a file whose signature is unchanged. Any other file is
+       doubtful: it is read and hashed. So an interrupted patch is simply repeated.
 """
 
 import contextlib
@@ -13,18 +13,17 @@ from array import array
 from collections.abc import Callable, Generator, Iterable, Iterator
 
 from hadelect.replication import disk
-from hadelect.replication.blocks import NOTHING_KNOWN, OpenFile, Packs, pieces
+from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
 from hadelect.replication.file_tree import Root, Scan, View, signature
 from hadelect.replication.file_watcher import EVERYWHERE, EntryPath
 from hadelect.replication.manifest import BLOCK, DIGEST, RUN, Kind, blocks_of, digest_of, digests_of
-from hadelect.replication.snapshot_cache import EarlyCopies
 
-WRITE_OUT = 8 << 20  # Bytes of a file after which the disk is told to begin.
+WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 FEW = 64  # So many files are synced one by one; more: the whole file system at once.
 
-# Of a file, from a block on, blocks of these digests: (index of the first, data), as far as they
-# are here by now. The last argument is the file of the shadow, for who can put them there itself.
+# The source of blocks for a patch. Takes a file's row, the first block, the wanted digests and the
+# open shadow file (to clone into). Yields (first block, data) for the blocks that it has.
 Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 
 
@@ -41,12 +40,12 @@ class Shadow:
         self.side = 1 - catalog.live
         self.have = catalog.version_of(self.side)
         self.trees = [root.shadow for root in roots]
-        self.growth = [0] * len(roots)  # Bytes that patch() needs on each one's disk, or needed.
+        self.growth = [0] * len(roots)  # By root: the bytes that patch() needs on its disk.
         self.parents = [root.parent for root in roots]
-        self._same = array("q")  # Rows of wanted() that were doubted for nothing, in its order.
+        self._intact = array("q")  # Doubtful rows that proved intact, in the order of wanted().
 
     def survey(self, spots: set[EntryPath] | None = EVERYWHERE) -> None:
-        """Doubt every file there that does not look as we left it; within a transaction."""
+        """Mark files with a changed signature as doubtful; within a transaction."""
         for root, tree in enumerate(self.trees):
             tree.forget()
             scan = Scan(View(self.rows, self.have, self.side, root, tree))
@@ -60,20 +59,20 @@ class Shadow:
         for entry in entries:
             self.catalog.db.execute(query, entry)
 
-    def doubt_all_of_it(self) -> None:
-        """What a patch to this version may have touched."""
+    def doubt_patched_entries(self) -> None:
+        """Mark all entries as doubtful that a patch to this version may have changed."""
         for one, other in ((self.number, self.have), (self.have, self.number)):
             self.doubt((row.root, row.path) for row in self.rows.only_in(one, other))
 
-    # --- what differs -----------------------------------------------------------------------------
+    # --- What differs ---
 
     def wanted(self) -> Iterator[Row]:
-        """Entries to make, or perhaps to mend; a directory comes before what is in it."""
+        """The entries to create or repair; a directory comes before its content."""
         yield from self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
         """Entries that are not in the version (any more), or of another kind: the deepest first."""
-        both = self._gone(), self._strange()
+        both = self._gone(), self._foreign()
         return heapq.merge(*both, key=lambda entry: entry[:2], reverse=True)
 
     def _gone(self) -> Iterator[Gone]:
@@ -82,7 +81,7 @@ class Shadow:
             if now is None or now.kind != row.kind:
                 yield row.root, row.path, row
 
-    def _strange(self) -> Iterator[Gone]:
+    def _foreign(self) -> Iterator[Gone]:
         for root, path in self.rows.doubtful():
             if self.rows.at(self.number, root, path) is None:
                 yield root, path, None
@@ -91,17 +90,17 @@ class Shadow:
         query = "SELECT 1 FROM doubtful WHERE root = ? AND path = ?"
         return self.catalog.db.execute(query, (root, path)).fetchone() is not None
 
-    # --- keep what older versions need ------------------------------------------------------------
+    # --- Keep what older versions need ---
 
     def preserve(self, packs: Packs) -> None:
-        """Within a transaction: to be committed before patch()."""
+        """Copy the blocks that older versions need to a pack. Commit this before patch()."""
         if self.have == NOTHING:
             return
         file = OpenFile()
         try:
             for row in self.wanted():
                 if row.born <= self.have:
-                    continue  # It is doubted, and the same in both.
+                    continue  # Doubtful, but the same in both versions.
                 self._preserve(packs, file, self.rows.at(self.have, row.root, row.path), row)
             for _, _, old in self.unwanted():
                 self._preserve(packs, file, old, None)
@@ -123,20 +122,20 @@ class Shadow:
                     continue
                 data = file.read(tree, old.path, (start + first) * BLOCK, BLOCK)
                 data = data[: min(BLOCK, old.size - (start + first) * BLOCK)]
-                if digest_of(data) != digest:  # A patch that broke off wrote over it.
+                if digest_of(data) != digest:  # An interrupted patch overwrote it.
                     data = packs.read(digest) or b""
                 if data:
                     packs.add(self.number, digest, data)
 
-    # --- patch ------------------------------------------------------------------------------------
+    # --- Patch ---
 
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
-        """Write what differs; finish() makes it whole. Raises OSError."""
+        """Write the differences; call finish() afterwards. Raises OSError."""
         for _ in self.steps(fill, copies):
             pass
 
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
-        """The same, with a rest after each piece of at most 1 MiB."""
+        """As patch(), but yields after each piece of at most 1 MiB."""
         for root, path, _ in self.unwanted():
             try:
                 self.trees[root].remove(path)
@@ -176,7 +175,7 @@ class Shadow:
         unwritten = 0
         is_same = known is not None and known.id == row.id
         try:
-            had = yield from self._has(row, fd, known)
+            had = yield from self._current_digests(row, fd, known)
             found = os.fstat(fd)
             self.growth[row.root] += max(0, row.size - found.st_blocks * 512)
             if found.st_size > row.size:
@@ -189,19 +188,19 @@ class Shadow:
                     for index, data in fill(row, start + first, wanted, fd):
                         disk.fill(fd, data, index * BLOCK)
                         unwritten += len(data)
-                    if unwritten >= WRITE_OUT:
-                        disk.write_out(fd)
+                    if unwritten >= WRITEBACK_BYTES:
+                        disk.start_writeback(fd)
                         unwritten = 0
                     yield
             if os.fstat(fd).st_size < row.size:
                 disk.truncate(fd, row.size)
             if is_same:
-                self._same.append(row.id)
+                self._intact.append(row.id)
         finally:
             os.close(fd)
 
     def _open(self, row: Row) -> tuple[int, Row | None]:
-        """The file, opened to be written, and the row of which it has the looks, if any."""
+        """Open the file for writing. Also returns its old row, if the signature still matches."""
         tree = self.trees[row.root]
         found = tree.stat(row.path)
         if found is None or not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
@@ -218,10 +217,10 @@ class Shadow:
             place = tree.place(row.path)
             return disk.create(place.directory, place.name), None
 
-    def _has(
+    def _current_digests(
         self, row: Row, fd: int, known: Row | None
     ) -> Generator[None, None, Callable[[int], bytes]]:
-        """The digests that a chunk of the file has now; it is read if that is not sure."""
+        """Return a lookup of the file's current digests by chunk. A doubtful file is hashed."""
         if known is not None and not self.doubted(row.root, row.path):
             return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
         found = bytearray()
@@ -230,16 +229,16 @@ class Shadow:
             yield
         return lambda chunk: bytes(found[chunk * CHUNK * DIGEST : (chunk + 1) * CHUNK * DIGEST])
 
-    # --- finish -----------------------------------------------------------------------------------
+    # --- Finish ---
 
     def finish(self) -> None:
-        """Modes, owners, times; all on disk. Within a transaction. Raises OSError."""
+        """Set modes, owners and times, then sync; within a transaction. Raises OSError."""
         fds: list[int] = []
         names = 0
         with contextlib.ExitStack() as last:
             for names, row in enumerate(self._touched(), start=1):
                 with contextlib.ExitStack() as now:
-                    fd = self._to_finish(row)
+                    fd = self._open_to_finish(row)
                     if fd is not None:
                         (last if names <= FEW else now).callback(os.close, fd)
                         fds.append(fd)
@@ -253,8 +252,8 @@ class Shadow:
             self._sync_directories()
 
     def _touched(self) -> Iterator[Row]:
-        """Of wanted() all but what the patch found to be whole."""
-        same = iter(self._same)
+        """The rows of wanted(), without those that the patch found intact."""
+        same = iter(self._intact)
         whole = next(same, None)
         for row in self.wanted():
             if row.id == whole:
@@ -262,7 +261,7 @@ class Shadow:
             else:
                 yield row
 
-    def _to_finish(self, row: Row) -> int | None:
+    def _open_to_finish(self, row: Row) -> int | None:
         """None: a link, which cannot be opened."""
         if row.kind == Kind.SYMLINK:
             return None
@@ -294,13 +293,12 @@ class Shadow:
 
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
 #
-# Law: before a version is made of the shadow that will be switched in, what it keeps is read: of a
-#      set of up to AT_ONCE bytes all, of a larger one the next AT_ONCE bytes with every version. So
-#      rot goes live at most for as many versions as the set is times larger; it is never served
-#      (blocks.py checks each block).
+# Law: before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
+#      smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
+#      at most n versions. It is never served (blocks.py checks each block).
 
 AT_ONCE = 32 << 20
-FILES = 1000  # At once: small ones take longer to open than to read.
+FILES = 1000  # Per check: small files take longer to open than to read.
 
 
 class RotCheck:
@@ -309,12 +307,12 @@ class RotCheck:
         self._rotten: list[tuple[int, bytes]] = []
 
     def rotten(self) -> list[tuple[int, bytes]]:
-        """Root and path of what was found since the last time that somebody asked."""
+        """Root and path of the damaged files found since the last call."""
         found, self._rotten = self._rotten, []
         return found
 
     def walk(self, shadow: Shadow) -> None:
-        """After the survey, in its transaction: what is rotten is doubted."""
+        """Mark damaged files as doubtful. Call after survey(), in the same transaction."""
         left = AT_ONCE // BLOCK
         root, path, first = self._next
         self._next = (-1, b"", 0)
@@ -324,7 +322,7 @@ class RotCheck:
                 self._next = row.root, row.path, first
                 return
             last = min(blocks_of(row.size), first + left)
-            if not _sound(shadow, row, first, last):
+            if not _is_intact(shadow, row, first, last):
                 self._rotten.append((row.root, row.path))
                 shadow.doubt([(row.root, row.path)])
             left -= max(0, last - first)
@@ -333,8 +331,8 @@ class RotCheck:
                 return
 
 
-def _sound(shadow: Shadow, row: Row, first: int, last: int) -> bool:
-    """Whether these blocks are what they were, or the file is doubted anyhow."""
+def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
+    """Whether these blocks are intact, or the file is already doubtful."""
     if shadow.doubted(row.root, row.path):
         return True
     fd = shadow.trees[row.root].open(row.path, disk.READ)

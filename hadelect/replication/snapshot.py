@@ -1,13 +1,13 @@
-"""A consistent snapshot of files that are being written: the whole set at one instant.
+"""A consistent snapshot of files that are being written: all of them at one instant.
 
-First collect what changed. Then ask where files were written to meanwhile (file_watcher.py), and
-collect that, until nothing moves any more: then all that was collected was the content of the set
-at one instant. A scheduler that writes one file and then another never finds the second without the
-first. Files that only grow need not stop: they are taken as long as they were at that instant.
+First collect the changed entries. Then collect those that were written meanwhile (file_watcher.py),
+until a round finds no change. The result is the content at one instant: if a scheduler writes one
+file and then another, no version has the second without the first. Files that only grow need not
+stop; they are taken at the length that they had at that instant.
 
-Then the changed blocks are copied to the shadow: small files and large new ones as they were read
-(snapshot_cache.py), others from the live files, each block verified: one that changed meanwhile
-spoils the attempt, not the version.
+Then copy the changed blocks to the shadow. Small files and large new ones come from the caches in
+blocks.py, others from the live files. Each block is verified; if one has changed meanwhile, the
+attempt is repeated.
 """
 
 import contextlib
@@ -21,9 +21,8 @@ from hadelect.config.replication import never
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.versions import Line
 from hadelect.replication import disk
-from hadelect.replication.blocks import NOTHING_KNOWN, SUM, Fresh, Known, pieces
-from hadelect.replication.catalog import CHUNK, Row
-from hadelect.replication.draft import Draft, FileDraft, Sign
+from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, KnownBlocks, OnNewBlock, pieces
+from hadelect.replication.catalog import CHUNK, Draft, FileDraft, Row, Sign
 from hadelect.replication.errors import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.file_tree import (
     Found,
@@ -39,6 +38,7 @@ from hadelect.replication.file_watcher import EVERYWHERE, EntryPath, is_small
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
+    SUM,
     BlockRef,
     EntryChange,
     Kind,
@@ -46,7 +46,6 @@ from hadelect.replication.manifest import (
     header_hash,
 )
 from hadelect.replication.shadow import Fill, Shadow
-from hadelect.replication.snapshot_cache import EarlyCopies
 from hadelect.replication.store_parts import StoreParts
 
 # --- Collect: every live entry whose signature has changed goes into the draft ---
@@ -61,16 +60,17 @@ from hadelect.replication.store_parts import StoreParts
 class Collector:
     """Puts what is found on the live side into a draft."""
 
-    def __init__(self, draft: Draft, side: int, trees: list[Tree], fresh: Fresh) -> None:
-        """`fresh` is told of the blocks of small files that are in no version."""
+    def __init__(self, draft: Draft, side: int, trees: list[Tree], fresh: OnNewBlock) -> None:
+        """`fresh` is called for each new block of a small file."""
         self.draft = draft
         self.side = side
         self.trees = trees
-        self.growing: set[EntryPath] = set()  # Files that begin with what the draft has of them.
-        self.unproven: set[EntryPath] = set()  # What may change again without looking different.
-        self.looked = False  # All of it, once: what the draft began with was not read now.
+        # Files that were only appended to since they were read.
+        self.growing: set[EntryPath] = set()
+        self.unproven: set[EntryPath] = set()  # Too recent for their signature to be trusted.
+        self.looked = False  # The first round is over; before, rows may be from earlier reads.
         self._fresh = fresh
-        self.early_copies: EarlyCopies | None = None  # None: it is looked at, not copied.
+        self.early_copies: EarlyCopies | None = None  # None: only compare, do not copy.
         self._seed: int = draft.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
@@ -131,8 +131,9 @@ class Collector:
         return self.side, None
 
     def again(self, found: Found) -> None:
-        """A file that grows: all that it had when it was found."""
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError):  # The next look says so.
+        """Read a growing file up to the size that it had when it was found."""
+        # The next round notices that.
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             self._file(found, None)
 
     def _file(self, found: Found, row: Row | None) -> bool:
@@ -147,7 +148,7 @@ class Collector:
             if kind_of(stat) is not Kind.FILE:
                 return True
             ours = self.looked and row is not None and row.born == self.draft.number
-            if ours and row and row.size < stat.st_size and self._still_begins(fd, row):
+            if ours and row and row.size < stat.st_size and self._was_only_appended(fd, row):
                 self.growing.add((found.root, found.path))
                 self.draft.sign(row.id, self.side, None)
                 return False
@@ -155,7 +156,7 @@ class Collector:
         finally:
             os.close(fd)
 
-    def _still_begins(self, fd: int, row: Row) -> bool:
+    def _was_only_appended(self, fd: int, row: Row) -> bool:
         """Whether the file begins with what was read of it before."""
         wanted = b"".join(
             digests for _, digests in self.draft.rows.digests(row.file, self.draft.number)
@@ -163,26 +164,27 @@ class Collector:
         found = pieces(fd, row.size, self._known(row.file))
         return b"".join(piece.digests for piece in found) == wanted
 
-    def _known(self, file: int) -> Known:
-        """What is known of a file's blocks, from one on."""
+    def _known(self, file: int) -> KnownBlocks:
+        """The digests and sums that the draft has of a file."""
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
             digests, sums = self.draft.rows.summed(file, self.draft.number, chunk)
             return digests[at * DIGEST :], sums[at * SUM :]
 
-        return Known(self._seed, known, self._fresh)
+        return KnownBlocks(self._seed, known, self._fresh)
 
     def _read(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
         blocks = FileDraft(self.draft, found.root, found.path)
         size = 0
-        known = Known(self._seed, NOTHING_KNOWN.since, self._fresh)
+        known = KnownBlocks(self._seed, NOTHING_KNOWN.since, self._fresh)
         spot = found.root, found.path
         if not blocks.fresh:
             known = self._known(blocks.file)
         if self.early_copies is not None:
             self.early_copies.drop(spot)
-            if blocks.fresh and sign is not None and sign[1] is not None:  # Else: read once more.
+            # Otherwise it will be read again.
+            if blocks.fresh and sign is not None and sign[1] is not None:
                 known = replace(known, copy=self.early_copies.begin(spot, fd))
         for piece in pieces(fd, stat.st_size, known):
             if piece.length and size % BLOCK == 0:
@@ -190,7 +192,7 @@ class Collector:
                 size += piece.length
         if known.copy is not None and self.early_copies is not None:
             changed = signature(os.fstat(fd)) != signature(stat)
-            if changed or not known.copy.is_whole:
+            if changed or not known.copy.is_complete:
                 self.early_copies.drop(spot)
         header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
         change = EntryChange(
@@ -207,7 +209,7 @@ class Collector:
 
 
 def _when_found(found: Found, now: os.stat_result) -> os.stat_result:
-    """What grew since is not looked at."""
+    """The earlier stat() if the file has grown since, so that the growth is ignored."""
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
         return then
@@ -216,26 +218,26 @@ def _when_found(found: Found, now: os.stat_result) -> os.stat_result:
 
 # --- The snapshot ---
 
-ROUNDS = 5  # Looks at the set until it holds still, at least …
-PATIENCE = 1.0  # … and seconds of its own work: others may have most of the processor.
+ROUNDS = 5  # Try at least so many rounds until the files stop changing …
+SETTLE_CPU_SECONDS = 1.0  # … and so many seconds of CPU time, since the machine may be busy.
 ATTEMPTS = 3  # Times that a block may change between the look and the copy.
 
-WARNINGS = 20  # Of entries that are left out.
+MAX_WARNINGS = 20  # At most so many warnings about skipped entries.
 
 LineOf = Callable[[str], Line]
 
 
 @dataclass(frozen=True, slots=True)
 class PathsToCheck:
-    """Where to look; `exact`: at the content too, whatever the times say.
+    """The paths to scan. `exact`: read all files, whatever their signatures say.
 
-    So, in any case, of the files in `told`: the kernel stamps a file when a write begins, and tells
-    of it when it has ended.
+    Files in `notified` are always read: the kernel sets the time when a write begins, but inotify
+    reports it when it has ended.
     """
 
     spots: tuple[EntryPath, ...] | None = EVERYWHERE
     exact: bool = False
-    told: frozenset[EntryPath] = frozenset()
+    notified: frozenset[EntryPath] = frozenset()
 
 
 def has_content(directory: int, name: bytes) -> bool:
@@ -254,10 +256,10 @@ def has_content(directory: int, name: bytes) -> bool:
 
 
 class Snapshot:
-    """One look at the live files, in a draft; its transaction is the caller's."""
+    """Collects the live files into a draft. The caller owns the transaction."""
 
     def __init__(self, parts: StoreParts, early_copies: EarlyCopies | None = None) -> None:
-        """`ahead`: for copies of what is read."""
+        """`early_copies`: receives large new files while they are read."""
         self.parts = parts
         for root in parts.roots:
             for why, remedy in never(root.path):
@@ -271,8 +273,8 @@ class Snapshot:
         self.skipped: list[tuple[int, bytes]] = []
         self._collector = Collector(self.draft, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
-        self._linked = False  # A file of several names was written to: only one of them was told.
-        self.growing: frozenset[EntryPath] = frozenset()  # What goes on after the instant.
+        self._linked = False  # A hard-linked file was written; inotify reported only one name.
+        self.growing: frozenset[EntryPath] = frozenset()  # Files that grew after the instant.
 
     def collect(self, spots: PathsToCheck) -> bool:
         """Whether anything differs from before."""
@@ -289,8 +291,8 @@ class Snapshot:
         for index, tree in enumerate(self.trees):
             tree.forget()
             view = View(rows, self.draft.number, self.side, index, tree)
-            told = frozenset(path for root, path in spots.told if root == index)
-            scan = Scan(view, exact=spots.exact, told=told)
+            notified = frozenset(path for root, path in spots.notified if root == index)
+            scan = Scan(view, exact=spots.exact, notified=notified)
             if spots.spots is None:
                 yield from scan.everything()
             for root, path in spots.spots or ():
@@ -299,14 +301,14 @@ class Snapshot:
             self.skipped += ((index, path) for path in scan.skipped)
 
     def settle(self, spots: PathsToCheck) -> bool:
-        """Look until the set holds still; False: it is what is held. Raises UnstableError."""
+        """Collect until the files stop changing; False: no change at all. Raises UnstableError."""
         if not self.collect(spots) and not self.draft.retimed:
             return False
         self._collector.looked = True
-        until = time.thread_time() + PATIENCE
+        until = time.thread_time() + SETTLE_CPU_SECONDS
         for turn in itertools.count(1):
             taken, self._collector.growing = self.growing, set()
-            moved = self.collect(self._since())
+            moved = self.collect(self._next_paths())
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
                 return True
@@ -315,17 +317,17 @@ class Snapshot:
             self._take_growing()
         raise UnstableError("the files of STATE_FILE change faster than they can be read")
 
-    def _since(self) -> PathsToCheck:
-        """Where to look once more."""
-        written = self.parts.written.news()
+    def _next_paths(self) -> PathsToCheck:
+        """The paths for the next round."""
+        written = self.parts.written.poll()
         again, self._collector.unproven = self._collector.unproven, set()
-        told = frozenset((written or set()) | again)
+        notified = frozenset((written or set()) | again)
         if written is EVERYWHERE or self._linked:
-            return PathsToCheck(told=told)
-        return PathsToCheck(tuple(sorted(told)), told=told)
+            return PathsToCheck(notified=notified)
+        return PathsToCheck(tuple(sorted(notified)), notified=notified)
 
     def _take_growing(self) -> None:
-        """All that grows, as it is at one instant, after all else was looked at."""
+        """Read all growing files at their sizes of one instant, after all other files."""
         found = self._growing()
         for _ in range(ROUNDS):
             before, found = found, self._growing()
@@ -345,20 +347,20 @@ class Snapshot:
         return any(self._collector.collect(found) for found in self._found(spots))
 
     def adds(self) -> bool:
-        """Whether anything is there that was not; what was deleted adds nothing."""
+        """Whether an entry was added or changed; deletions do not count."""
         found = (one for one in self._found(PathsToCheck()) if one.stat is not None)
         return any(self._collector.collect(one) for one in found)
 
     def missing_root(self) -> str:
-        """Of a root that was there in the version that is held, and is not there now."""
+        """A message if a root of the held version is missing, else ""."""
         for index, tree in enumerate(self.trees):
             if self.draft.rows.at(self.held, index, b"") and tree.stat(b"") is None:
                 return f"{self.parts.roots[index].path} is not there, and it was once"
         return ""
 
     def emptied(self) -> bool:
-        """Whether there was content, and there is none at all."""
-        held = self.parts.catalog.taken(self.held)
+        """Whether the held version has content and the live files have none."""
+        held = self.parts.catalog.version(self.held)
         if held is None or not held.size:
             return False
         return not any(has_content(tree.top.directory, tree.top.name) for tree in self.trees)
@@ -375,7 +377,7 @@ class Snapshot:
         return tuple(
             f"{os.fsdecode(os.path.join(os.fsencode(self.parts.roots[root].path), path))!r} is "  # noqa: PTH118
             "neither a file, a directory nor a link (or its name is too long): not replicated"
-            for root, path in self.skipped[:WARNINGS]
+            for root, path in self.skipped[:MAX_WARNINGS]
         )
 
 
@@ -387,28 +389,28 @@ def _is_linked(found: os.stat_result) -> bool:
     return stat.S_ISREG(found.st_mode) and found.st_nlink > 1
 
 
-class _Spoiled(Exception):
+class _BlockChanged(Exception):
     """A block changed between the look and the copy."""
 
 
 @dataclass(frozen=True, slots=True)
-class Snapped:
-    line: Line | None  # None: it is what is held.
+class SnapshotResult:
+    line: Line | None  # None: nothing has changed.
     warnings: tuple[str, ...]
-    growing: frozenset[EntryPath] = frozenset()  # Of which there is more by now.
-    shadow: Shadow | None = None  # To become it.
+    growing: frozenset[EntryPath] = frozenset()  # Files that have grown since.
+    shadow: Shadow | None = None  # To be patched to this version.
 
 
 def take_snapshot(
     parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
-) -> Snapped:
+) -> SnapshotResult:
     """See Store.snapshot. Raises OSError too."""
-    parts.touched.close()  # For who receives.
+    parts.touched.close()  # Only a receiver needs these watches.
     try:
         for _ in range(ATTEMPTS):
             taken = _attempt(parts, line_of, exact=exact, accept_empty=accept_empty)
             if taken is not None:
-                parts.written.taken(taken.growing)
+                parts.written.reset(taken.growing)
                 return taken
     finally:
         parts.block_cache.close()
@@ -420,56 +422,58 @@ def take_snapshot(
 
 def _attempt(
     parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
-) -> Snapped | None:
+) -> SnapshotResult | None:
     """None: a block changed between the look and the copy."""
     parts.reader.forget()
-    held = parts.catalog.taken(parts.catalog.version_of(parts.catalog.live))
+    held = parts.catalog.version(parts.catalog.version_of(parts.catalog.live))
     parts.early_copies.reset(held.size if held is not None else 0)
-    with parts.catalog.change():
-        drafted = _drafted(parts, line_of, exact=exact, accept_empty=accept_empty)
+    with parts.catalog.transaction():
+        drafted = _make_draft(parts, line_of, exact=exact, accept_empty=accept_empty)
     shadow = drafted.shadow
     if shadow is None:
         return drafted
     try:
         shadow.patch(_blocks(parts), parts.early_copies)
-    except _Spoiled:
+    except _BlockChanged:
         parts.abandon(shadow.number)
         return None
-    with parts.catalog.change():
+    with parts.catalog.transaction():
         shadow.finish()
         parts.catalog.finish(shadow.number, (0, 1))
     return drafted
 
 
-def _drafted(parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool) -> Snapped:
-    """A stable draft."""
+def _make_draft(
+    parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
+) -> SnapshotResult:
+    """Make a stable draft and prepare the shadow for it."""
     snapshot = Snapshot(parts, parts.early_copies)
     draft = snapshot.draft
-    held = parts.catalog.taken(snapshot.held)
+    held = parts.catalog.version(snapshot.held)
     written = parts.written.since_version()
-    told = frozenset(written or ())
-    where = PathsToCheck(exact=exact, told=told)
+    notified = frozenset(written or ())
+    where = PathsToCheck(exact=exact, notified=notified)
     if written is not EVERYWHERE and not exact and held is not None and not is_small(held.entries):
-        where = PathsToCheck(tuple(sorted(written)), told=told)
+        where = PathsToCheck(tuple(sorted(written)), notified=notified)
     changed = snapshot.settle(where)
     digest = draft.digest()
     same = held is not None and digest == held.line.version.digest and not draft.retimed
     if held is not None and (not changed or same):
         parts.catalog.erase(draft.number)
-        return Snapped(None, snapshot.warnings(), snapshot.growing)
+        return SnapshotResult(None, snapshot.warnings(), snapshot.growing)
     if not accept_empty:
         snapshot.refuse_empty()
     line = line_of(digest)
-    draft.name(line)
+    draft.set_line(line)
     shadow = Shadow(parts.catalog, parts.roots, draft.number)
     if where.spots is EVERYWHERE:
         shadow.survey()
     shadow.preserve(parts.packs)
-    return Snapped(line, snapshot.warnings(), snapshot.growing, shadow)
+    return SnapshotResult(line, snapshot.warnings(), snapshot.growing, shadow)
 
 
 def _blocks(parts: StoreParts) -> Fill:
-    """As they were read, or as they are."""
+    """Take blocks from the cache, else from the live files."""
 
     def fill(row: Row, first: int, wanted: bytes, into: int) -> Iterator[tuple[int, bytes]]:
         kept = parts.block_cache.find(wanted)
@@ -477,9 +481,9 @@ def _blocks(parts: StoreParts) -> Fill:
             yield first, kept
             return
         ref = BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
-        data, is_there = parts.reader.shared(ref, row.size, into)
+        data, is_there = parts.reader.read_and_clone(ref, row.size, into)
         if digests_of(data) != wanted:
-            raise _Spoiled
+            raise _BlockChanged
         if not is_there:
             yield first, data
 

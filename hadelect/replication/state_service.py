@@ -1,4 +1,4 @@
-"""The State service: what operators ask and order (`hadelect state`), by the Unix socket only."""
+"""The State service behind `hadelect state`, on the Unix socket only."""
 
 import asyncio
 import re
@@ -16,19 +16,19 @@ from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
-from hadelect.replication.disk import speaking
-from hadelect.replication.driver import Driver, Worker
-from hadelect.replication.errors import StoreError
+from hadelect.replication.disk import Worker
+from hadelect.replication.driver import Driver
+from hadelect.replication.errors import StoreError, store_errors
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.manifest import EntryChange
-from hadelect.replication.store import AsideCopy, Kept, Store
+from hadelect.replication.store import AsideCopy, KeptVersion, Store
 from hadelect.replication.transfer import Downloads, next_batch
 from hadelect.replication.wire import weight
 from hadelect.runtime.fields import put_replica, put_version
 
-# --- What operators see: a view that is made anew when something changes ---
+# --- A cached view for operators, refreshed on every change ---
 #
-# Law: a question never waits for the store's thread, which may be busy with a long piece of work.
+# Law: a query never waits for the store's thread, which may be busy with a long piece of work.
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class PeerView:
 
 @dataclass(frozen=True, slots=True)
 class StateSources:
-    """Where what is shown comes from."""
+    """The sources of the view."""
 
     pool: str
     me: Name
@@ -54,11 +54,11 @@ class StateSources:
 
 
 class StateView:
-    """To be made inside a running loop."""
+    """Create it inside a running event loop."""
 
     def __init__(self, sources: StateSources) -> None:
-        self._of = sources
-        self._versions: Sequence[Kept] = ()
+        self._sources = sources
+        self._versions: Sequence[KeptVersion] = ()
         self.asides: Sequence[AsideCopy] = ()
         self.warnings: tuple[str, ...] = ()
         self._looking: asyncio.Task[None] | None = None
@@ -67,7 +67,7 @@ class StateView:
         self._changed = asyncio.Event()
 
     def refresh(self) -> None:
-        """Look into the store again, by and by."""
+        """Read the store again, in the background."""
         if self._closed:
             return
         self._again = True
@@ -75,7 +75,7 @@ class StateView:
             self._looking = asyncio.get_running_loop().create_task(self._look())
 
     def close(self) -> None:
-        """The store is not looked into any more."""
+        """Stop reading the store."""
         self._closed = True
         if self._looking is not None:
             self._looking.cancel()
@@ -86,12 +86,14 @@ class StateView:
         await asyncio.shield(self._looking)
 
     async def _look(self) -> None:
-        store = self._of.store
+        store = self._sources.store
         while self._again:
             self._again = False
             try:
-                with speaking("the store"):
-                    found = await self._of.worker.do(lambda: (store.versions(), store.asides()))
+                with store_errors("the store"):
+                    found = await self._sources.worker.do(
+                        lambda: (store.versions(), store.asides())
+                    )
             except StoreError as error:
                 self.warnings = (str(error),)
                 continue
@@ -100,22 +102,22 @@ class StateView:
         self.touch()
 
     def touch(self) -> None:
-        """Something that is shown has changed."""
+        """Wake the followers: the view has changed."""
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
     async def change(self, seconds: float) -> None:
-        """Until the next one, or so long."""
+        """Wait for the next change, at most `seconds`."""
         try:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
         except TimeoutError:
             return
 
-    # --- as it is said -------------------------------------------------------------------------
+    # --- The reply ---
 
     def reply(self) -> pb.StateReply:
-        of = self._of
+        of = self._sources
         told = of.local.told
         reply = pb.StateReply(
             pool=of.pool,
@@ -143,10 +145,10 @@ class StateView:
 
     def _warnings(self) -> list[str]:
         absent = "the HAD of this member is not connected: is `hadelect had` running?"
-        return [*self.warnings, *([] if self._of.local.connected else [absent])]
+        return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
-def put_kept(version: Kept) -> pb.KeptVersion:
+def put_kept(version: KeptVersion) -> pb.KeptVersion:
     return pb.KeptVersion(
         version=put_version(version.line.version),
         taken_at=utc_text(version.taken_at),
@@ -181,40 +183,39 @@ def utc_text(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-# --- Questions and orders ---
+# --- Queries and commands ---
 #
-# Law: everybody who may write to the socket may order; each order is logged, with its author and
-#      reason.
+# Law: anyone who may write to the socket may give commands. Each is logged with author and reason.
 
 FOLLOW_SECONDS = 1.0  # Between two replies to a follower, at the longest …
 REST_SECONDS = 0.2  # … and at the shortest.
 PAGE_BYTES = 256 * 1024
-PLACE = re.compile(r"(\d{1,16})\.(\d{1,16})")
+VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
 
 
 class StateService(StateServicer):
     def __init__(self, driver: Driver, shown: StateView, store: Store, worker: Worker) -> None:
         self._driver = driver
-        self._shown = shown
+        self._view = shown
         self._store = store
         self._worker = worker
         self.roots: Sequence[Path] = ()
         self.tell: Callable[[str], None] = lambda _: None
 
-    # --- questions -----------------------------------------------------------------------------
+    # --- Queries ---
 
     async def List(self, request: pb.StateRequest, context: Any) -> pb.StateReply:  # noqa: N802
         await _require_socket(context)
-        return self._shown.reply()
+        return self._view.reply()
 
     async def Follow(  # noqa: N802
         self, request: pb.StateRequest, context: Any
     ) -> AsyncIterator[pb.StateReply]:
         await _require_socket(context)
         while True:
-            yield self._shown.reply()
+            yield self._view.reply()
             await asyncio.sleep(REST_SECONDS)
-            await self._shown.change(FOLLOW_SECONDS)
+            await self._view.change(FOLLOW_SECONDS)
 
     async def Show(  # noqa: N802
         self, request: pb.ShowRequest, context: Any
@@ -240,7 +241,7 @@ class StateService(StateServicer):
             target=change.target,
         )
 
-    # --- orders --------------------------------------------------------------------------------
+    # --- Commands ---
 
     async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
@@ -274,12 +275,12 @@ class StateService(StateServicer):
             return pb.OrderReply(ok=False, text=str(error))
         because = reason(request.reason, request.operator)
         self.tell(f"the line kept aside as {printable(request.aside)} is deleted: {because}")
-        await self._shown.refreshed()
+        await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
 
     async def _version(self, said: str) -> Version:
         """Raises StoreError."""
-        place = PLACE.fullmatch(said)
+        place = VERSION_NAME.fullmatch(said)
         versions = await self._worker.do(self._store.versions)
         for kept in versions:
             version = kept.line.version
@@ -296,5 +297,5 @@ def reason(said: str, operator: str) -> str:
 
 async def _require_socket(context: Any) -> None:
     if not str(context.peer()).startswith("unix:"):
-        words = "orders are taken on the Unix socket only (HAD_STATE_DIR/replication.sock)"
-        await context.abort(grpc.StatusCode.PERMISSION_DENIED, words)
+        why = "orders are taken on the Unix socket only (HAD_STATE_DIR/replication.sock)"
+        await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)

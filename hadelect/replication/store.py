@@ -14,36 +14,44 @@ import contextlib
 import fcntl
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import dataclass, replace
 from hadelect.core.versions import Line, Version, contains, newer
-from hadelect.replication.aside_copies import AsideCopies
-from hadelect.replication.blocks import Packs, Reader
-from hadelect.replication.catalog import NOTHING, Catalog
-from hadelect.replication.disk import speaking
-from hadelect.replication.draft import Draft, change_of
-from hadelect.replication.errors import EmptyStateError, GoneError, HiddenError, StoreError
+from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
+from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
+from hadelect.replication.errors import (
+    EmptyStateError,
+    GoneError,
+    ParentReplacedError,
+    StoreError,
+    store_errors,
+)
 from hadelect.replication.file_tree import Root
 from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.incoming import IncomingVersion
-from hadelect.replication.manifest import EntryChange, Refused
-from hadelect.replication.read_only_store import ReadOnlyStore
+from hadelect.replication.manifest import DIGEST, PART, BlockRef, EntryChange, Kind, Refused
 from hadelect.replication.shadow import RotCheck
 from hadelect.replication.snapshot import LineOf, PathsToCheck, Snapshot, take_snapshot
-from hadelect.replication.snapshot_cache import BlockCache, EarlyCopies
 from hadelect.replication.store_parts import (
     CatchUp,
     StoreParts,
-    end_broken_catch_up,
     is_behind,
+    recover_catch_up,
     retained,
 )
-from hadelect.replication.switch import Switch, nobody_runs, repair_version, restore_version
+from hadelect.replication.switch import (
+    AsideCopies,
+    Switch,
+    exclusive_lock,
+    repair_version,
+    restore_version,
+)
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -51,34 +59,34 @@ from hadelect.supervisor import state_lock
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    lock: Path  # $(HAD_STATE_DIR)/state.lock: who runs a controllee holds it, shared.
+    lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a controllee runs.
     keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
 
 
 @dataclass(frozen=True, slots=True)
-class Looked:
-    """What the live files are like, compared with what is held."""
+class Comparison:
+    """The live files compared with the held version."""
 
-    dirty: bool  # They differ from what is held (or nothing is held and there is something).
-    missing: str = ""  # Not empty: a root that held has and that is not there; one sentence.
-    empty: bool = False  # Held has content, and there is none at all.
+    dirty: bool  # They differ from it, or files exist although no version is held.
+    missing: str = ""  # A message if a root of the held version is missing.
+    empty: bool = False  # The held version has content, the live files have none.
     warnings: tuple[str, ...] = ()  # Sockets, devices, ... that are left out; one sentence each.
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class KeptVersion:
     """A version that can be shown and restored."""
 
     line: Line
     taken_at: float  # When it came here; time.time(), for people.
     entries: int
     size: int  # Bytes of its files.
-    live: bool  # It is what the live files hold (or held when it was snapped).
+    live: bool  # It is the held version.
 
 
 @dataclass(frozen=True, slots=True)
 class AsideCopy:
-    """A kept copy of a line that lost."""
+    """A copy of live files that were replaced by a version without their changes."""
 
     name: str  # "7.42", "7.42-2", "none"; what `hadelect state forget` takes.
     path: Path
@@ -86,16 +94,16 @@ class AsideCopy:
     taken_at: float
 
 
-# --- Opening: also ends what was interrupted at the last use ---
+# --- Opening, with recovery from a crash ---
 
 
 def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[StoreParts, int]:
-    """The second is the descriptor of the store's own lock. Raises StoreError, OSError.
+    """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError.
 
-    `used`: the lock of who runs a controllee.
+    `used`: the lock that is held while a controllee runs.
     """
     for root in roots:
-        if why := _wrong(root):
+        if why := _root_error(root):
             raise StoreError(f"STATE_FILE {root}: {why}")
         if not root.parent.is_dir():
             raise EmptyStateError(f"STATE_FILE: {root.parent} is not there: mount it, or make it")
@@ -110,11 +118,11 @@ def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[Stor
         caches = BlockCache(directory), EarlyCopies(trees)
         watched = WrittenPaths(trees), TouchedShadowPaths(trees)
         parts = StoreParts(catalog, trees, packs, reader, RotCheck(), *watched, *caches)
-        Switch(catalog, trees).end_what_was_begun(used)
-        end_broken_catch_up(parts)
+        Switch(catalog, trees).recover(used)
+        recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
-        held.pop_all()  # It is the store's from here on.
+        held.pop_all()  # The store owns the lock from here on.
     return parts, lock
 
 
@@ -128,7 +136,7 @@ def _locked(directory: Path) -> int:
     return fd
 
 
-def _wrong(root: Path) -> str:
+def _root_error(root: Path) -> str:
     if not root.is_absolute():
         return "not an absolute path"
     for why, remedy in never(root):
@@ -140,17 +148,17 @@ def _wrong(root: Path) -> str:
 
 
 class ExpectedFiles:
-    """Of what is held."""
+    """The list of the held version's roots, which the supervisor checks before a start."""
 
     def __init__(self, parts: StoreParts, lock: Path) -> None:
         self._parts = parts
         self._path = state_lock.precheck_path(str(lock))
 
-    def tell(self, *, seen: bool = True) -> None:
-        """Written if it is new. On a full disk the old words stay, until the next version."""
+    def write(self, *, seen: bool = True) -> None:
+        """Write the list if it changed. On a full disk the old one stays until the next version."""
         parts = self._parts
         held = parts.catalog.version_of(parts.catalog.live)
-        taken = parts.catalog.taken(held) if held != NOTHING else None
+        taken = parts.catalog.version(held) if held != NOTHING else None
         rows = parts.reader.rows
         tops = [
             (str(root.path), rows.at(held, index, b"")) for index, root in enumerate(parts.roots)
@@ -166,26 +174,122 @@ class ExpectedFiles:
         return state_lock.precheck(self._path)
 
     def waive(self) -> None:
-        """Nothing is expected, until the next version or installation. In any thread.
-
-        Raises OSError.
-        """
+        """Expect no files until the next version or installation. Thread-safe. Raises OSError."""
         state_lock.write_precheck(self._path, [], [], content=False)
+
+
+# --- Serving peers ---
+#
+# A read-only view of the store, which serves other members from its own thread.
+#
+# Law 1: it writes nothing. A peer never waits for a snapshot, nor a snapshot for a peer.
+# Law 2: the files may change at any instant; only verified blocks are sent (blocks.py).
+
+
+def changes(rows: Rows, number: int, base: int) -> Iterator[EntryChange]:
+    """From the version `base` (NOTHING: from none) to the version `number`."""
+    if base != NOTHING:
+        for row in rows.only_in(base, number):
+            if rows.at(number, row.root, row.path) is None:
+                yield EntryChange(row.root, row.path, Kind.GONE)
+    for row in rows.only_in(number, base):
+        if row.kind == Kind.FILE:
+            yield from _file_changes(rows, row, number, base)
+        else:
+            yield change_of(row)
+
+
+def _file_changes(rows: Rows, row: Row, number: int, base: int) -> Iterator[EntryChange]:
+    header = change_of(row)
+    last: EntryChange | None = None
+    for first, digests in _changed_blocks(rows, row, number, base):
+        if last is not None:
+            yield replace(last, more=True)
+        last = replace(header, first=first, blocks=digests)
+    yield last or header
+
+
+def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tuple[int, bytes]]:
+    old = rows.at(base, row.root, row.path) if base != NOTHING else None
+    file = old.file if old is not None and old.kind == Kind.FILE else None
+    for start, digests in rows.digests(row.file, number):
+        have = rows.chunk(file, base, start // CHUNK) if file is not None else b""
+        for first, count in runs(digests, have, PART):
+            yield start + first, digests[first * DIGEST : (first + count) * DIGEST]
+
+
+class ReadOnlyStore:
+    def __init__(self, directory: Path, roots: Sequence[Path]) -> None:
+        """The store in `directory` must be open. Raises StoreError, OSError."""
+        self.pins: Counter[int] = Counter()  # Versions that the store must not drop.
+        self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
+        self._roots = [Root(root) for root in roots]
+        self._packs = Packs(directory / "packs", self._catalog)
+        self._reader = Reader(self._catalog, self._roots, self._packs)
+
+    def close(self) -> None:
+        self._reader.forget()
+        self._packs.close()
+        for root in self._roots:
+            root.close()
+        self._catalog.close()
+
+    def knows(self, version: Version) -> Line | None:
+        """The line of a version whose entries are known here (same term, sequence and digest)."""
+        taken = self._catalog.find(version)
+        return taken.line if taken is not None else None
+
+    def pin(self, version: Version) -> int:
+        """Keep a version until unpin() is called with the result. Raises GoneError."""
+        number = self._catalog.need(version).id
+        self.pins[number] += 1
+        return number
+
+    def unpin(self, number: int) -> None:
+        self.pins[number] -= 1
+        if not self.pins[number]:
+            del self.pins[number]
+        self._reader.forget()  # A deleted file takes space while it is open.
+
+    def changes(self, version: Version, base: Version | None) -> Iterator[EntryChange]:
+        """The entries that differ from `base`; all entries if that is None or not known here.
+
+        They come in any order, but the parts of one file are consecutive. Raises GoneError.
+        """
+        number = self._catalog.need(version).id
+        known = self._catalog.find(base)
+        return changes(self._reader.rows, number, known.id if known else NOTHING)
+
+    def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
+        """One piece (at most 1 MiB) for each ref, verified. Raises GoneError."""
+        number = self._catalog.need(version).id
+        self._reader.forget()
+        for ref in wanted:
+            with store_errors(version):
+                piece = self._read(number, ref)
+            yield piece
+
+    def _read(self, number: int, ref: BlockRef) -> bytes:
+        try:
+            return self._reader.read(number, ref)
+        except GoneError:  # Perhaps a switch came between the reads of shadow and live file.
+            self._reader.forget()
+            return self._reader.read(number, ref)
 
 
 # --- The store ---
 
-PIECE = 0.05  # Seconds of work that others have to wait for.
-SOON = 0.2  # Seconds that a new leader may have to wait for the shadow.
+CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
+LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
 
 
 class Store:
-    """See the module; open() it, close() it."""
+    """Create it with open(), and close() it after use."""
 
-    held: Line | None  # Installed (backup), or last snapped (leader). None: never any.
+    held: Line | None  # The last version installed (standby) or taken (leader), if any.
     received: Line | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
-    read_only: ReadOnlyStore  # What others are served from, in any other thread.
+    read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
 
     @classmethod
@@ -195,11 +299,11 @@ class Store:
         Ends an installation that was interrupted. Raises StoreError: a root is a mount point, a
         symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
         """
-        with speaking(directory):
+        with store_errors(directory):
             return cls(*open_parts(directory, roots, options.lock), directory, options)
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
-        """Takes over what opened() opened."""
+        """Takes ownership of the results of open_parts()."""
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
@@ -210,10 +314,10 @@ class Store:
         self._lost = NOTHING  # The version that the shadow cannot catch up with.
         self.expected_files = ExpectedFiles(parts, options.lock)
         self._read_held()
-        self.expected_files.tell(seen=False)
+        self.expected_files.write(seen=False)
 
     def close(self) -> None:
-        with contextlib.suppress(StoreError):  # The next open ends it.
+        with contextlib.suppress(StoreError):  # The next open() recovers.
             self._end_unfinished_work()
         self.read_only.close()
         self._asides.close()
@@ -222,17 +326,21 @@ class Store:
 
     @property
     def number(self) -> int:
-        """See Catalog."""
+        """See Catalog.number."""
         return self._parts.catalog.number
 
     def _end_unfinished_work(self, *, shadow: bool = True) -> None:
-        """Nothing half made is in the way. `shadow`: the shadow is needed, or what is live.
+        """Finish or abandon interrupted work. `shadow`: stop a running catch-up too.
 
-        Raises HiddenError: what we would look at, or exchange, is not what is there.
+        Raises HiddenError if our open directories are no longer those of STATE_FILE.
         """
-        with speaking("STATE_FILE"):
-            if hidden := [root.path.parent for root in self._parts.roots if root.is_hidden()]:
-                raise HiddenError(f"{hidden[0]} is not what it was: was something mounted there?")
+        with store_errors("STATE_FILE"):
+            if hidden := [
+                root.path.parent for root in self._parts.roots if root.parent_was_replaced()
+            ]:
+                raise ParentReplacedError(
+                    f"{hidden[0]} is not what it was: was something mounted there?"
+                )
         if shadow and self._catch_up is not None:
             self._catch_up.close()
             self._catch_up = None
@@ -240,8 +348,8 @@ class Store:
             self._incoming.close()
             self._incoming = None
         self._parts.reader.forget()
-        with speaking("STATE_FILE"):
-            Switch(self._parts.catalog, self._parts.roots).end_what_was_begun(self._options.lock)
+        with store_errors("STATE_FILE"):
+            Switch(self._parts.catalog, self._parts.roots).recover(self._options.lock)
         for number in self._parts.catalog.unfinished():
             self._parts.abandon(number)
         self._read_held()
@@ -249,25 +357,25 @@ class Store:
     def _read_held(self) -> None:
         catalog = self._parts.catalog
         live, shadow = (catalog.version_of(side) for side in (catalog.live, 1 - catalog.live))
-        held, received = catalog.taken(live), catalog.taken(shadow)
+        held, received = catalog.version(live), catalog.version(shadow)
         self.held = held.line if held is not None else None
-        whole = received is not None and shadow > live and not catalog.doubts()
+        whole = received is not None and shadow > live and not catalog.has_doubtful()
         self.received = received.line if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
-        """A version more: what is not kept any more goes. `seen`: the live files are it."""
+        """Drop the versions that are no longer kept. `seen`: the live files match the new one."""
         self._read_held()
-        self.expected_files.tell(seen=seen)
-        self._parts.tidy(self.keep, tuple(self.read_only.pins))
+        self.expected_files.write(seen=seen)
+        self._parts.prune(self.keep, tuple(self.read_only.pins))
 
-    def look(self, *, exact: bool = False) -> Looked:
-        """Are the live files what is held? Quick for a tree that did not change (one stat each).
+    def look(self, *, exact: bool = False) -> Comparison:
+        """Compare the live files with the held version. An unchanged entry costs one stat().
 
-        `exact`: read everything too, whatever its times say (memory-mapped writers).
+        `exact`: read all files, whatever their times say (memory-mapped writers).
         """
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
-        with speaking("STATE_FILE"), catalog.change():
+        with store_errors("STATE_FILE"), catalog.transaction():
             snapshot = Snapshot(self._parts)
             if snapshot.held == NOTHING:
                 dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
@@ -279,66 +387,65 @@ class Store:
                 missing = self.expected_files.missing()
             catalog.erase(snapshot.draft.number)
         if not dirty and not missing:
-            self.expected_files.tell()
-        return Looked(dirty, missing, empty, self.warnings)
+            self.expected_files.write()
+        return Comparison(dirty, missing, empty, self.warnings)
 
     def snapshot(
         self, line_of: LineOf, *, exact: bool = False, accept_empty: bool = False
     ) -> Line | None:
-        """The live files as one consistent instant, as the version that `line_of` names.
+        """Take a consistent snapshot of the live files, as the version that `line_of` names.
 
-        Only what was written to by inotify's word is read; `exact`: everything. Returns None if
-        the content is what is held already (line_of is not called). Raises UnstableError,
-        EmptyStateError (unless accept_empty). To take a version although nothing changed (the
-        first of a term): mark().
+        Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
+        `line_of`, if nothing has changed; mark() makes a version in that case. Raises
+        UnstableError, and EmptyStateError unless `accept_empty`.
         """
         self._end_unfinished_work()
-        with speaking("STATE_FILE or its shadow"):
+        with store_errors("STATE_FILE or its shadow"):
             taken = take_snapshot(self._parts, line_of, exact=exact, accept_empty=accept_empty)
             self.warnings = taken.warnings
             self._after_new_version()
         return taken.line
 
     def mark(self, line_of: LineOf) -> Line:
-        """The content that is held, as a new version: costs one commit. Raises GoneError;
-        EmptyStateError: it is not there any more.
+        """Make a new version with the held content (the first of a term); costs one commit.
 
-        If the shadow has a little to catch up, it does so before.
+        The shadow catches up first, if that is quick. Raises GoneError, and EmptyStateError if the
+        live files are missing.
         """
-        self.catch_up(SOON)
+        self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
-        side, held = catalog.live, catalog.taken(catalog.version_of(catalog.live))
+        side, held = catalog.live, catalog.version(catalog.version_of(catalog.live))
         if held is None:
             raise GoneError("there is no version here that could be marked: take a snapshot")
         if because := self.expected_files.missing():
             raise EmptyStateError(because)
         shadow = catalog.version_of(1 - side)
-        with speaking("the catalog"), catalog.change():
+        with store_errors("the catalog"), catalog.transaction():
             draft = Draft(catalog)
             if shadow > held.id:
                 draft.back_to(held.id)
             line = line_of(draft.digest())
-            draft.name(line)
-            catalog.completed(draft.number, (0, 1) if shadow == held.id else (side,))
+            draft.set_line(line)
+            catalog.mark_complete(draft.number, (0, 1) if shadow == held.id else (side,))
         self._after_new_version()
         return line
 
-    def catch_up(self, seconds: float = PIECE) -> bool:
-        """Bring the shadow nearer to what is installed; False: there is nothing to do (any more).
+    def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
+        """Patch the shadow towards the held version; return whether more is to be done.
 
-        For whenever nothing else is to be done: until then, the version that was installed last is
-        whole only in the live files. Raises StoreError.
+        Call it when idle: until it is done, only the live files have all of the last installed
+        version. Raises StoreError.
         """
         behind = is_behind(self._parts) and self._incoming is None
         if not behind or self._lost == self._parts.catalog.version_of(self._parts.catalog.live):
             return False
         more = False
         try:
-            with speaking("the shadow of STATE_FILE"):
+            with store_errors("the shadow of STATE_FILE"):
                 self._catch_up = self._catch_up or CatchUp(self._parts)
-                more = self._catch_up.go_on(seconds)
-        except GoneError:  # A controllee was quicker; the next snapshot fills the shadow.
+                more = self._catch_up.advance(seconds)
+        except GoneError:  # A controllee overwrote a block; the next snapshot fills the shadow.
             self._lost = self._parts.catalog.version_of(self._parts.catalog.live)
         finally:
             if not more:
@@ -347,14 +454,14 @@ class Store:
             self._after_new_version(seen=False)
         return more
 
-    # --- receiving -------------------------------------------------------------------------------
+    # --- Receiving ---
 
     def receive(self, line: Line, base: Version | None) -> IncomingVersion:
-        """`base`: what the peer's changes are relative to (None: everything is listed).
+        """Begin to receive a version, as changes relative to `base` (None: all entries).
 
-        One at a time: an earlier one is closed. What is held may come again, as it may not be whole
-        here. Raises GoneError: the base is not known here; Refused: older than what is held, or no
-        digest.
+        Closes an earlier one. The held version may be received again, to repair it. Raises
+        GoneError if the base is unknown, and Refused if the version is older than the held one or
+        has no digest.
         """
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
@@ -363,15 +470,16 @@ class Store:
         if len(line.version.digest) != 64 or set(line.version.digest) - set("0123456789abcdef"):
             raise Refused(f"version {line.version} has no digest")
         number = self._parts.catalog.need(base).id if base is not None else None
-        with speaking("the catalog"):
+        with store_errors("the catalog"):
             self._incoming = IncomingVersion(self._parts, line, number, self._read_held)
         return self._incoming
 
     def install(self, line: Line, aside: str = "") -> Path | None:
-        """Switch the live files to the received version. Raises LockedError; then it waits.
+        """Switch the live files to the received version. After LockedError it stays received.
 
-        `aside`: why the live files are set aside before, under the same lock; returns where. None:
-        there was nothing to keep, as in a copy of which somebody only deleted.
+        With a reason in `aside`, the live files are first copied aside, under the same lock.
+        Returns the path of that copy; None if nothing would be lost, as when files were only
+        deleted.
         """
         self._end_unfinished_work()
         self._read_held()
@@ -379,32 +487,32 @@ class Store:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
         self._parts.written.close()
         with (
-            speaking("STATE_FILE"),
-            nobody_runs(self._options.lock),
+            store_errors("STATE_FILE"),
+            exclusive_lock(self._options.lock),
             self._replaced(aside, line) as kept,
         ):
             if line == self.received:
                 switch = Switch(self._parts.catalog, self._parts.roots)
-                with self._parts.catalog.change():
+                with self._parts.catalog.transaction():
                     plan = switch.plan()
                 switch.carry_out(plan)
             elif self.look().dirty:
                 held = self._parts.catalog.need(line.version)
                 repair_version(self._parts, held)
-            self.expected_files.tell()  # Before anybody may start.
+            self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
         return kept
 
-    # --- old versions and lost lines -------------------------------------------------------------
+    # --- Old versions and copies kept aside ---
 
-    def versions(self) -> list[Kept]:
-        """Newest first; without those that are about to go."""
+    def versions(self) -> list[KeptVersion]:
+        """Newest first, without those that are about to be dropped."""
         live = self._parts.catalog.version_of(self._parts.catalog.live)
         taken = self._parts.catalog.versions()
         kept = retained([(one.id, one.taken_at) for one in taken], self.keep, time.time())
         return [
-            Kept(one.line, one.taken_at, one.entries, one.size, one.id == live)
+            KeptVersion(one.line, one.taken_at, one.entries, one.size, one.id == live)
             for one in taken
             if one.id in kept or one.id == live
         ]
@@ -422,17 +530,17 @@ class Store:
         self._end_unfinished_work()
         old = self._parts.catalog.need(version)
         self._parts.written.close()
-        with speaking("STATE_FILE or its shadow"), nobody_runs(self._options.lock):
-            words = f"replaced by version {version}, which was restored"
-            with self._replaced(words if self.look().dirty else "", None):
+        with store_errors("STATE_FILE or its shadow"), exclusive_lock(self._options.lock):
+            because = f"replaced by version {version}, which was restored"
+            with self._replaced(because if self.look().dirty else "", None):
                 line = restore_version(self._parts, old, line_of)
-            self.expected_files.tell()
+            self.expected_files.write()
         self._after_new_version()
         return line
 
     @contextlib.contextmanager
     def _replaced(self, aside: str, line: Line | None) -> Iterator[Path | None]:
-        """What is live is set aside before (if there is a reason), in vain if it stays."""
+        """Copy the live files aside, given a reason. Delete the copy if they are not replaced."""
         kept = self.set_aside(aside) if aside and self._would_be_lost(line) else None
         try:
             yield kept
@@ -442,12 +550,12 @@ class Store:
             raise
 
     def _would_be_lost(self, line: Line | None) -> bool:
-        """Whether anything is live that this line, which replaces it, may not have."""
+        """Whether the live files have changes that `line` may lack."""
         if all(root.live.is_blank() for root in self._parts.roots):
             return False
         if self.held is None or not contains(line, self.held):
             return True
-        with self._parts.catalog.change():
+        with self._parts.catalog.transaction():
             snapshot = Snapshot(self._parts)
             adds = snapshot.adds()
             self._parts.catalog.erase(snapshot.draft.number)
@@ -456,7 +564,7 @@ class Store:
     def set_aside(self, because: str) -> Path:
         """Copy the live files as they are to aside/; the copy is on disk when this returns."""
         name = str(self.held.version) if self.held is not None else "none"
-        with speaking("aside"):
+        with store_errors("aside"):
             for root in self._parts.roots:
                 root.forget()
             return self._asides.keep(name, self._parts.roots, because)
@@ -470,10 +578,10 @@ class Store:
 
     def forget(self, name: str) -> None:
         """Delete a kept copy. Raises StoreError if there is none of this name."""
-        with speaking(name):
+        with store_errors(name):
             self._asides.forget(name)
 
     def rotten(self) -> list[Path]:
-        """Files that a failing disk altered, and that are mended, since the last call."""
+        """The damaged files that were found and repaired since the last call."""
         found = self._parts.rot_check.rotten()
         return [self._parts.roots[root].path / os.fsdecode(path) for root, path in found]

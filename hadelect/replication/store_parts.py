@@ -4,24 +4,23 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 
 from hadelect.core.frozen import dataclass
-from hadelect.replication.blocks import Packs, Reader
+from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import Catalog, Row, Rows
 from hadelect.replication.file_tree import Root
 from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.shadow import RotCheck, Shadow
-from hadelect.replication.snapshot_cache import BlockCache, EarlyCopies
 
 # --- Retention: which versions are kept to be restored ---
 #
 # The newest, and older ones ever farther apart. Otherwise a scheduler that writes every second
 # would leave a few seconds of history.
 #
-# Law: of three or more, one is always more than a day old, and less than two (if there was one):
-#      what was deleted by mistake within the last day is in it, or in a younger one.
+# Law: if three or more are kept, one is between one and two days old (if there was such a version).
+#      So a file that was deleted by mistake within the last day can be restored.
 
-SHORT = 60.0  # Seconds: within so many, versions are of one age.
-LONG = 86400.0  # Of what is older than this, one is enough.
+SHORT = 60.0  # Seconds. Younger versions count as equally old.
+LONG = 86400.0  # Seconds. One version older than this is enough.
 
 
 def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[int]:
@@ -30,7 +29,7 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
         return {number for number, _ in taken[:keep]}
     kept = [(number, max(SHORT, now - at)) for number, at in taken]
     while len(kept) > keep:
-        # One that is old enough waits for its successor, which nobody takes away.
+        # Once the oldest is a day old, protect the next one: it will take its place.
         successor = kept[-1][1] >= LONG
         between = range(1, len(kept) - 1 - successor)
         if kept[-2][1] >= LONG or not between:
@@ -42,7 +41,7 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
 
 # --- The parts ---
 
-YOUNG = 10.0  # Seconds.
+MIN_KEPT_SECONDS = 10.0  # Seconds.
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,31 +57,32 @@ class StoreParts:
     early_copies: EarlyCopies
 
     def abandon(self, number: int) -> None:
-        """An unfinished version is given up; what it did to the shadow is doubted."""
-        with self.catalog.change():
-            Shadow(self.catalog, self.roots, number).doubt_all_of_it()
+        """Give up an unfinished version, and mark its changes to the shadow as doubtful."""
+        with self.catalog.transaction():
+            Shadow(self.catalog, self.roots, number).doubt_patched_entries()
             self.catalog.erase(number)
 
-    def tidy(self, keep: int, pinned: Iterable[int]) -> None:
-        """Forget the versions that retained() does not keep, unless pinned or on disk now.
+    def prune(self, keep: int, pinned: Iterable[int]) -> None:
+        """Drop the versions that retained() does not keep.
 
-        Or so young that a peer may have heard of it, and be about to ask.
+        A version stays if it is pinned, on one of the two sides, or so young that a peer may be
+        about to request it.
         """
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
-        young = {number for number, at in taken if abs(now - at) < YOUNG}
+        young = {number for number, at in taken if abs(now - at) < MIN_KEPT_SECONDS}
         wanted = {*retained(taken, keep, now), *young, *pinned, *self._sides()}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return
-        with self.catalog.change():
+        with self.catalog.transaction():
             self.catalog.drop_others(kept)
         self.packs.drop_before(kept[0])
         same = self.catalog.version_of(0) == self.catalog.version_of(1)
-        if same and not self.catalog.doubts() and self.packs.crowded():
-            with self.catalog.change():
-                waste = self.packs.unneeded(Rows(self.catalog).replaced())
-            self.packs.empty(waste)
+        if same and not self.catalog.has_doubtful() and self.packs.needs_cleanup():
+            with self.catalog.transaction():
+                waste = self.packs.drop_unneeded(Rows(self.catalog).replaced())
+            self.packs.free(waste)
 
     def _sides(self) -> list[int]:
         sides = (self.catalog.version_of(0), self.catalog.version_of(1))
@@ -100,15 +100,15 @@ class StoreParts:
         self.catalog.close()
 
 
-# --- Catch-up: the shadow gets what the live files have, a piece at a time ---
+# --- Catch-up: the shadow is patched to the held version, a piece at a time ---
 #
-# After an installation it is a version behind: what was fetched last is on this disk only in the
-# live files. Once a controllee writes over it there, it can neither be served nor restored; and
-# the next version that is received has all of the difference to copy before it can be installed.
+# After an installation the shadow is one version behind, and only the live files have the new
+# blocks. Once a controllee overwrites them, that version can be neither served nor restored. Also,
+# the next installation would have to copy the whole difference first.
 #
-# Law 1: that a catch-up is under way is in the catalog before it changes the shadow: after one that
-#        broke off, all that it may have touched is doubted.
-# Law 2: the live files are only read, and a block counts only if it has its digest.
+# Law 1: a catch-up is recorded in the catalog before it changes the shadow. After an interruption,
+#        all entries that it may have changed are doubtful.
+# Law 2: the live files are only read, and each block is verified.
 
 
 def is_behind(parts: StoreParts) -> bool:
@@ -117,18 +117,18 @@ def is_behind(parts: StoreParts) -> bool:
     return catalog.version_of(1 - catalog.live) < catalog.version_of(catalog.live)
 
 
-def end_broken_catch_up(parts: StoreParts) -> None:
-    """Doubt what a catch-up that broke off may have touched."""
+def recover_catch_up(parts: StoreParts) -> None:
+    """Mark the entries as doubtful that an interrupted catch-up may have changed."""
     number = parts.catalog.get("catching_up")
     if number is None:
         return
-    with parts.catalog.change():
-        Shadow(parts.catalog, parts.roots, number).doubt_all_of_it()
+    with parts.catalog.transaction():
+        Shadow(parts.catalog, parts.roots, number).doubt_patched_entries()
         parts.catalog.put("catching_up", None)
 
 
 class CatchUp:
-    """From is_behind() to the end; whoever changes the shadow or the live side closes it before."""
+    """One catch-up. Close it before any other change of the shadow or the live side."""
 
     def __init__(self, parts: StoreParts) -> None:
         """Raises OSError."""
@@ -136,20 +136,20 @@ class CatchUp:
         self._parts = parts
         self.number = catalog.version_of(catalog.live)
         parts.reader.forget()
-        with catalog.change():
+        with catalog.transaction():
             self._shadow = Shadow(catalog, parts.roots, self.number)
             self._shadow.preserve(parts.packs)
             catalog.put("catching_up", self.number)
         self._steps = self._shadow.steps(self._fill)
 
-    def go_on(self, seconds: float) -> bool:
-        """For about so long; False: it is done. Raises GoneError, OSError; then close it."""
+    def advance(self, seconds: float) -> bool:
+        """Work for about so long; False when done. Close it after GoneError or OSError."""
         until = time.monotonic() + seconds
         for _ in self._steps:
             if time.monotonic() >= until:
                 return True
         catalog = self._parts.catalog
-        with catalog.change():
+        with catalog.transaction():
             self._shadow.finish()
             catalog.finish(self.number, (self._shadow.side,))
             catalog.put("catching_up", None)
@@ -157,13 +157,13 @@ class CatchUp:
         return False
 
     def close(self) -> None:
-        """Also after its end, then without effect."""
+        """Has no effect on a finished catch-up."""
         self._steps.close()
-        end_broken_catch_up(self._parts)
+        recover_catch_up(self._parts)
 
     def _fill(self, row: Row, first: int, wanted: bytes, into: int) -> Iterator[tuple[int, bytes]]:
         ref = BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
-        data, is_there = self._parts.reader.shared(ref, row.size, into)
+        data, is_there = self._parts.reader.read_and_clone(ref, row.size, into)
         if digests_of(data) != wanted:
             yield first, self._parts.reader.read(self.number, ref)
         elif not is_there:

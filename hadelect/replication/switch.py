@@ -1,20 +1,20 @@
-"""Makes another version live: one that was received, an old one, or the current one repaired."""
+"""Replaces the live files by a received, restored or repaired version, and keeps copies aside."""
 
 import contextlib
 import fcntl
 import json
 import os
 import stat
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from hadelect.core.versions import Line
 from hadelect.replication import disk
-from hadelect.replication.catalog import Catalog, Row, Rows, Taken
-from hadelect.replication.draft import Draft
-from hadelect.replication.errors import GoneError, LockedError
-from hadelect.replication.file_tree import Root, Tree, signature
+from hadelect.replication.catalog import Catalog, Draft, Row, Rows, VersionRow
+from hadelect.replication.errors import GoneError, LockedError, NewerError, StoreError, check_format
+from hadelect.replication.file_tree import Root, Tree, kind_of, signature
 from hadelect.replication.manifest import DIGEST, BlockRef, Kind
 from hadelect.replication.shadow import Fill, Shadow
 from hadelect.replication.snapshot import LineOf
@@ -29,12 +29,12 @@ from hadelect.supervisor import state_lock
 # Law 3: if a part of the new version was lost meanwhile, all roots are the old one again.
 
 
-# Of each root the inode that will be live; None: the version has no such root.
+# For each root, the inode that will be live; None if the version has no such root.
 Plan = list[int | None]
 
 
 @contextmanager
-def nobody_runs(path: Path) -> Iterator[None]:
+def exclusive_lock(path: Path) -> Iterator[None]:
     """Holds the lock exclusively. Raises LockedError."""
     fd = state_lock.open_lock(str(path))
     try:
@@ -60,13 +60,13 @@ def _is_in_place(root: Root, inode: int | None) -> bool:
 
 
 def _is_lost(root: Root, inode: int | None) -> bool:
-    """What was to become live is neither here nor there, and something else is live."""
+    """Whether the planned inode is on neither side, and another one is live."""
     live = _inode(root.live)
     return live is not None and inode is not None and inode not in {live, _inode(root.shadow)}
 
 
 def _exchange(root: Root) -> None:
-    """Live and shadow; one of them may not be there."""
+    """Swap live tree and shadow; one of them may be missing."""
     live, shadow = _inode(root.live), _inode(root.shadow)
     one, other = root.live.top.name, root.shadow.top.name
     if live is not None and shadow is not None:
@@ -88,14 +88,14 @@ class Switch:
         self.roots = roots
 
     def plan(self) -> Plan:
-        """Live is to become what the shadow is; within a transaction. Raises GoneError."""
+        """Record that the shadow will become live; within a transaction. Raises GoneError."""
         number = self.catalog.version_of(1 - self.catalog.live)
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
         return plan
 
-    def end_what_was_begun(self, lock: Path) -> None:
-        """Raises LockedError: something is still to be exchanged, under a controllee."""
+    def recover(self, lock: Path) -> None:
+        """Finish an interrupted switch. Raises LockedError if a controllee prevents that."""
         noted = self.catalog.get("switching")
         if noted is None:
             return
@@ -103,7 +103,7 @@ class Switch:
         if all(map(_is_in_place, self.roots, plan)):
             self.carry_out(plan)
             return
-        with nobody_runs(lock), contextlib.suppress(GoneError):
+        with exclusive_lock(lock), contextlib.suppress(GoneError):
             self.carry_out(plan)
 
     def _planned(self, number: int, index: int) -> int | None:
@@ -116,7 +116,7 @@ class Switch:
         return found.st_ino
 
     def carry_out(self, plan: Plan) -> None:
-        """Raises GoneError: a part is lost, all is as it was; OSError: the next call ends it."""
+        """Raises GoneError after a rollback, if a root is lost. After OSError, call recover()."""
         for root, inode in zip(self.roots, plan, strict=True):
             root.forget()
             if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
@@ -124,22 +124,23 @@ class Switch:
             disk.sync(root.parent)
         pairs = zip(self.roots, plan, strict=True)
         if lost := [root for root, inode in pairs if _is_lost(root, inode)]:
-            self._turn_back(plan)
+            self._roll_back(plan)
             raise _gone(lost[0])
-        with self.catalog.change():
+        with self.catalog.transaction():
             side = 1 - self.catalog.live
             self._doubt_our_own()
             self.catalog.put("live", side)
             self.catalog.put("switching", None)
             for index, root in enumerate(self.roots):
-                self._signed_again(index, root, side)
+                self._update_signatures(index, root, side)
 
     def _doubt_our_own(self) -> None:
-        """What a controllee wrote here may differ from our last version of it, and look the same:
-        by mapped memory, say. As a shadow it is read before it is believed.
+        """Mark the files as doubtful that our own controllee wrote, as they become the shadow.
+
+        They may differ from our last version without a new signature, for example by mapped memory.
         """
         number = self.catalog.version_of(self.catalog.live)
-        taken = self.catalog.taken(number)
+        taken = self.catalog.version(number)
         if taken is not None and taken.line.store == self.catalog.number:
             self.catalog.db.execute(
                 "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
@@ -147,18 +148,18 @@ class Switch:
                 (Kind.FILE, number, number),
             )
 
-    def _turn_back(self, plan: Plan) -> None:
+    def _roll_back(self, plan: Plan) -> None:
         for root, inode in zip(self.roots, plan, strict=True):
             root.forget()
             if _is_in_place(root, inode) and _inode(root.shadow) is not None:
                 _exchange(root)
             disk.sync(root.parent)
-        with self.catalog.change():
+        with self.catalog.transaction():
             self.catalog.lose_shadow()
             self.catalog.put("switching", None)
 
-    def _signed_again(self, index: int, root: Root, side: int) -> None:
-        """A root that is a file got another ctime by the exchange, and nothing else."""
+    def _update_signatures(self, index: int, root: Root, side: int) -> None:
+        """Update the signatures of a root that is a file: the exchange changed its ctime."""
         for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
             found = tree.stat(b"")
@@ -174,34 +175,34 @@ class Switch:
 # --- Restore an old version; repair the one that is held ---
 
 
-def restore_version(parts: StoreParts, old: Taken, line_of: LineOf) -> Line:
-    """As a new version. The lock is the caller's. Raises GoneError, OSError."""
-    with parts.catalog.change():
+def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line:
+    """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
+    with parts.catalog.transaction():
         draft = Draft(parts.catalog)
         draft.back_to(old.id)
         line = line_of(draft.digest())
-        draft.name(line)
-        shadow = _begun(parts, draft.number)
-    _made_live(parts, shadow, old.id)
+        draft.set_line(line)
+        shadow = _prepare_shadow(parts, draft.number)
+    _patch_and_switch(parts, shadow, old.id)
     return line
 
 
-def repair_version(parts: StoreParts, held: Taken) -> None:
-    """The version that is held, from what the shadow, the packs and the live files have of it.
+def repair_version(parts: StoreParts, held: VersionRow) -> None:
+    """Rebuild the held version from the shadow, the packs and the live files.
 
-    A newer one that was received is given up: it is in the way.
+    A newer received version is given up, because it occupies the shadow.
     """
     if parts.catalog.version_of(1 - parts.catalog.live) > held.id:
-        with parts.catalog.change():
+        with parts.catalog.transaction():
             parts.catalog.lose_shadow()
         for number in parts.catalog.unfinished():
             parts.abandon(number)
-    with parts.catalog.change():
-        shadow = _begun(parts, held.id)
-    _made_live(parts, shadow, held.id)
+    with parts.catalog.transaction():
+        shadow = _prepare_shadow(parts, held.id)
+    _patch_and_switch(parts, shadow, held.id)
 
 
-def _begun(parts: StoreParts, number: int) -> Shadow:
+def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     parts.reader.forget()
     shadow = Shadow(parts.catalog, parts.roots, number)
     shadow.survey()
@@ -209,10 +210,10 @@ def _begun(parts: StoreParts, number: int) -> Shadow:
     return shadow
 
 
-def _made_live(parts: StoreParts, shadow: Shadow, source: int) -> None:
+def _patch_and_switch(parts: StoreParts, shadow: Shadow, source: int) -> None:
     shadow.patch(_blocks_of(parts, source))
     switch = Switch(parts.catalog, parts.roots)
-    with parts.catalog.change():  # Whole and live, or never heard of.
+    with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))
         plan = switch.plan()
@@ -227,3 +228,125 @@ def _blocks_of(parts: StoreParts, source: int) -> Fill:
         yield first, parts.reader.read(source, ref)
 
     return fill
+
+
+# --- Copies kept aside ---
+#
+# Copies of state that was replaced and has writes of its own: plain files below aside/.
+#
+# They are for operators, and only an operator deletes them.
+#
+#     aside/7.42/why.json      what it is
+#     aside/7.42/0.job_queue   the first of STATE_FILE, as it was
+#
+# Law 1: a copy that has its final name is whole and on disk.
+
+WHY = "why.json"
+ASIDE_FORMAT = 1  # Of why.json. A file without `format` has format 1.
+PARTIAL = ".partial"
+COPY_BYTES = 1 << 20
+
+
+class AsideCopies:
+    def __init__(self, directory: Path) -> None:
+        """Removes a copy that was interrupted."""
+        directory.mkdir(mode=0o700, exist_ok=True)
+        self.path = directory
+        self._fd = os.open(directory, disk.DIRECTORY)
+        disk.remove_tree(self._fd, PARTIAL.encode())
+
+    def close(self) -> None:
+        os.close(self._fd)
+
+    def keep(self, version: str, roots: list[Root], because: str) -> Path:
+        """Copy the live files aside and return the directory. Raises OSError."""
+        disk.remove_tree(self._fd, PARTIAL.encode())
+        disk.make_directory(self._fd, PARTIAL.encode())
+        fd = disk.open_directory(self._fd, PARTIAL.encode())
+        try:
+            for index, root in enumerate(roots):
+                _copy_entry(root.live.top.directory, root.live.top.name, fd, b"%d." % index)
+            why = {"format": ASIDE_FORMAT, "because": because, "taken_at": time.time()}
+            written = disk.create(fd, WHY.encode())
+            try:
+                disk.write(written, json.dumps(why).encode(), 0)
+            finally:
+                os.close(written)
+            disk.sync_all(fd)
+        finally:
+            os.close(fd)
+        name = self._free_name(version)
+        disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
+        disk.sync(self._fd)
+        return self.path / name
+
+    def _free_name(self, version: str) -> str:
+        name, again = version, 1
+        while (self.path / name).exists():
+            again += 1
+            name = f"{version}-{again}"
+        return name
+
+    def all(self) -> list[tuple[str, str, float]]:
+        """Oldest first."""
+        found = []
+        for path in self.path.iterdir():
+            if path.name == PARTIAL:
+                continue
+            try:
+                why = json.loads((path / WHY).read_text())
+                check_format(path / WHY, why, ASIDE_FORMAT)
+                found.append((path.name, str(why["because"]), float(why["taken_at"])))
+            except NewerError as error:
+                found.append((path.name, str(error), path.lstat().st_mtime))
+            except (OSError, ValueError, KeyError, TypeError):
+                found.append((path.name, f"{WHY} cannot be read", path.lstat().st_mtime))
+        return sorted(found, key=lambda aside: (aside[2], aside[0]))
+
+    def forget(self, name: str) -> None:
+        if name not in {aside[0] for aside in self.all()}:
+            raise StoreError(f"there is no copy {name!r} aside: see `hadelect state list`")
+        disk.remove_tree(self._fd, PARTIAL.encode())
+        disk.move(self._fd, os.fsencode(name), PARTIAL.encode())
+        disk.sync(self._fd)
+        disk.remove_tree(self._fd, PARTIAL.encode())
+
+
+def _copy_entry(source: int, name: bytes, target: int, prefix: bytes = b"") -> None:
+    """Copy a file, link or directory tree. Missing entries and other kinds are skipped."""
+    try:
+        found = os.stat(name, dir_fd=source, follow_symlinks=False)
+    except FileNotFoundError:
+        return
+    new = prefix + name
+    if kind_of(found) is None:
+        return
+    if stat.S_ISLNK(found.st_mode):
+        disk.make_link(target, new, os.fsencode(os.readlink(name, dir_fd=source)))
+        disk.set_link_owner(target, new, found.st_uid, found.st_gid)
+        return
+    if stat.S_ISDIR(found.st_mode):
+        disk.make_directory(target, new)
+        made, read = disk.open_directory(target, new), disk.open_directory(source, name)
+    else:
+        made, read = disk.create(target, new), os.open(name, disk.READ, dir_fd=source)
+    try:
+        if stat.S_ISDIR(found.st_mode):
+            for child in os.listdir(read):  # noqa: PTH208 - of a descriptor
+                _copy_entry(read, os.fsencode(child), made)
+        else:
+            _copy_content(read, made)
+        disk.set_mode(made, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
+        disk.set_time(made, found.st_mtime_ns)
+    finally:
+        os.close(made)
+        os.close(read)
+
+
+def _copy_content(read: int, made: int) -> None:
+    at = 0
+    if disk.clone(read, made, 0, 0):
+        return
+    while data := os.pread(read, COPY_BYTES, at):
+        disk.write(made, data, at)
+        at += len(data)

@@ -19,28 +19,27 @@ from hadelect.core.versions import Line, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
-from hadelect.replication.driver import Worker
+from hadelect.replication.disk import Worker
 from hadelect.replication.errors import GoneError, StoreError
 from hadelect.replication.incoming import IncomingVersion
 from hadelect.replication.manifest import BlockRef, EntryChange, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
-from hadelect.replication.read_only_store import ReadOnlyStore
-from hadelect.replication.store import Store
+from hadelect.replication.store import ReadOnlyStore, Store
 from hadelect.runtime.fields import ProtocolError, put_version, take_version
 from hadelect.runtime.resolver import Unresolvable
 from hadelect.runtime.session import STREAM_ERRORS, reason
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #
-# Law 1: a piece is paid for before it is sent; a limit that is changed counts within a second.
-# Law 2: a small piece is sent at once and paid for by what comes after it: a change of a few bytes
+# Law 1: a piece waits for its share before it is sent. A new limit applies within a second.
+# Law 2: a small piece is sent at once and delays later ones instead. So a change of a few bytes
 #        does not wait for the gigabyte that another member gets.
 
-BURST_SECONDS = 0.1  # What may go at once after a pause.
+BURST_SECONDS = 0.1  # The allowance that a pause can save up.
 STEP_SECONDS = 1.0
 SMALL = 64 << 10  # Bytes.
-MOST_OWED = 4 << 20  # Bytes; who owes more waits with small ones, too.
+MAX_BACKLOG = 4 << 20  # Bytes. With a larger backlog, small pieces wait too.
 
 
 class RateLimit:
@@ -52,16 +51,16 @@ class RateLimit:
 
     async def take(self, size: int) -> None:
         """Wait until `size` bytes may go."""
-        self._paid_by_now()  # Before it is asked for: a pause does not pay for it.
+        self._paid_by_now()  # First, so that a pause counts for at most one burst.
         self._asked += size
         mine = self._asked
-        allowed = MOST_OWED if size <= SMALL else 0
+        allowed = MAX_BACKLOG if size <= SMALL else 0
         try:
             while True:
-                owed = mine - self._paid_by_now() - allowed
-                if owed <= 0:
+                backlog = mine - self._paid_by_now() - allowed
+                if backlog <= 0:
                     return
-                await asyncio.sleep(min(STEP_SECONDS, owed / self._limit()))
+                await asyncio.sleep(min(STEP_SECONDS, backlog / self._limit()))
         except asyncio.CancelledError:
             self._paid += size
             raise
@@ -84,26 +83,26 @@ class RateLimit:
 # Law 3: memory is bounded by a few messages, whatever the size of the state.
 
 UPLOADS = 2  # At a time, to one peer.
-TURN_SECONDS = 1.0  # A slow disk: what there is by then is sent.
-SIGN_SECONDS = 3.0  # A part waits for REPLICATION_RATE_LIMIT: an empty one says that it comes.
+BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
+KEEPALIVE_SECONDS = 3.0  # While a part waits for the rate limit, send an empty one so often.
 LIST_BYTES = 64 << 10  # Of entries in one message: they are stored while the next ones are read.
-EACH = 16 << 10  # Bytes that take as long as it takes to open a file: the same for small ones.
-MOST_WANTED = 256  # Pieces in one question: 256 MiB at most.
+OPEN_COST = 16 << 10  # Bytes added per piece: opening a file takes as long as reading so many.
+MAX_WANTED = 256  # Pieces in one request: 256 MiB at most.
 
 Item = TypeVar("Item")
 
 
 class Busy(Exception):
-    """Too many at a time."""
+    """The peer has too many transfers running."""
 
 
 @dataclass(frozen=True, slots=True)
 class TransferDeps:
-    """What is served from, and how."""
+    """The dependencies of Uploads and Downloads."""
 
     store: Store
     worker: Worker  # The store's.
-    lending: Worker  # Of its read-only view: no peer waits for a snapshot.
+    upload_worker: Worker  # For the read-only view, so that no peer waits for a snapshot.
     rate: RateLimit
     rate_in: RateLimit
     metrics: Metrics
@@ -119,10 +118,10 @@ class Uploads:
         self._deps = deps
         self._host = host
         self._running: Counter[Name] = Counter()
-        self._held: dict[Name, int | None] = {}  # The version that a peer was told of last.
+        self._held: dict[Name, int | None] = {}  # The last version listed to each peer; pinned.
 
     async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
-        """Messages as they travel."""
+        """Yields serialized messages."""
         async with self._admitted(request.asker, request.version, context, hold=True) as version:
             asked = take_version(request.base) if request.HasField("base") else None
             async with PartsAhead(self._deps, self._entries(version, asked)) as parts:
@@ -144,8 +143,8 @@ class Uploads:
 
     async def blocks(self, request: pb.BlocksRequest, context: Any) -> AsyncIterator[bytes]:
         async with self._admitted(request.asker, request.version, context) as version:
-            if len(request.wanted) > MOST_WANTED:
-                raise Refused(f"{len(request.wanted)} pieces, at most {MOST_WANTED} at a time")
+            if len(request.wanted) > MAX_WANTED:
+                raise Refused(f"{len(request.wanted)} pieces, at most {MAX_WANTED} at a time")
             refs = [wire.take_ref(ref) for ref in request.wanted]
             packed = request.zstd and self._deps.packed()
             async with PartsAhead(self._deps, self._pieces(version, refs, packed=packed)) as parts:
@@ -157,23 +156,23 @@ class Uploads:
     ) -> Iterator[bytes]:
         """Raises GoneError, StoreError."""
         source = self._deps.store.read_only.read(version, refs)
-        while found := next_batch(source, wire.PART_BYTES, lambda piece: len(piece) + EACH):
+        while found := next_batch(source, wire.PART_BYTES, lambda piece: len(piece) + OPEN_COST):
             yield wire.put_pieces(found, packed=packed)
 
     @contextlib.asynccontextmanager
     async def _admitted(
         self, asker: pb.Asker, asked: pb.Version, context: Any, *, hold: bool = False
     ) -> AsyncIterator[Version]:
-        """Pinned for this call; what goes wrong in it becomes the call's status.
+        """Admit a request, pin its version, and turn errors into the call's status.
 
-        `hold`: pinned until the same peer is told of another one: what that differs in is little.
+        `hold`: keep the pin until this peer asks for another version, as the base of its changes.
         """
         code, why = grpc.StatusCode.OK, ""
         try:
             name = self._local.answerable(asker)
             self._local.admit(name, context, self._host(name))
             version = take_version(asked)
-            async with self._room(name), self._pinned(version, name if hold else None):
+            async with self._upload_slot(name), self._pinned(version, name if hold else None):
                 async with asyncio.timeout(self._deps.lifetime()):
                     yield version
         except HandshakeRefused as error:
@@ -193,7 +192,7 @@ class Uploads:
             await context.abort(code, why)
 
     @contextlib.asynccontextmanager
-    async def _room(self, name: Name) -> AsyncIterator[None]:
+    async def _upload_slot(self, name: Name) -> AsyncIterator[None]:
         if self._running[name] >= UPLOADS:
             raise Busy(f"{UPLOADS} transfers to {name} run already")
         self._running[name] += 1
@@ -204,17 +203,17 @@ class Uploads:
 
     @contextlib.asynccontextmanager
     async def _pinned(self, version: Version, holder: Name | None) -> AsyncIterator[None]:
-        read_only, lending = self._deps.store.read_only, self._deps.lending
-        pins: list[int] = []  # Also if the peer leaves in that very moment.
+        read_only, upload_worker = self._deps.store.read_only, self._deps.upload_worker
+        pins: list[int] = []  # Filled in the thread, so that a cancellation loses no pin.
         try:
-            await lending.do(lambda: pins.append(read_only.pin(version)))
+            await upload_worker.do(lambda: pins.append(read_only.pin(version)))
             yield
         finally:
             number = pins[0] if pins else None
             if holder is not None and pins:
                 number, self._held[holder] = self._held.get(holder), number
             if number is not None:
-                await asyncio.shield(lending.do(lambda: read_only.unpin(number)))
+                await asyncio.shield(upload_worker.do(lambda: read_only.unpin(number)))
 
 
 class PartsAhead:
@@ -223,7 +222,7 @@ class PartsAhead:
     def __init__(self, deps: TransferDeps, source: Iterator[bytes]) -> None:
         self._deps = deps
         self._source = source
-        self._paying = False
+        self._throttled = False
         self._next: asyncio.Task[bytes | None] | None = None
 
     async def __aenter__(self) -> AsyncIterator[bytes]:
@@ -236,23 +235,23 @@ class PartsAhead:
             await asyncio.gather(self._next, return_exceptions=True)
 
     def _begin(self) -> "asyncio.Task[bytes | None]":
-        self._next = asyncio.get_running_loop().create_task(self._made())
+        self._next = asyncio.get_running_loop().create_task(self._make_part())
         return self._next
 
-    async def _made(self) -> bytes | None:
-        """And paid for."""
-        part = await self._deps.lending.do(lambda: next(self._source, None))
-        self._paying = True
+    async def _make_part(self) -> bytes | None:
+        """Make the next part and wait for the rate limit."""
+        part = await self._deps.upload_worker.do(lambda: next(self._source, None))
+        self._throttled = True
         if part is not None:
             await self._deps.rate.take(len(part))
-        self._paying = False
+        self._throttled = False
         return part
 
     async def _parts(self) -> AsyncIterator[bytes]:
-        """An empty one: it is not its turn yet. Of a disk that hangs there is no such sign."""
+        """Yields empty keepalive parts while the rate limit delays, but not if the disk hangs."""
         assert self._next is not None
         while True:
-            done, _ = await asyncio.wait((self._next,), timeout=SIGN_SECONDS)
+            done, _ = await asyncio.wait((self._next,), timeout=KEEPALIVE_SECONDS)
             if done:
                 part = self._next.result()
                 if part is None:
@@ -260,14 +259,14 @@ class PartsAhead:
                 self._begin()
                 self._deps.metrics.sent(len(part))
                 yield part
-            elif self._paying:
+            elif self._throttled:
                 yield b""
 
 
 def find_changes(
     read_only: ReadOnlyStore, version: Version, asked: Version | None
 ) -> tuple[Line, Version | None, Iterator[EntryChange]]:
-    """Its line, what its changes are relative to, and these. Raises GoneError."""
+    """The version's line, the base that is used, and the changes. Raises GoneError."""
     line = read_only.knows(version)
     if line is None:
         raise GoneError(f"version {version} is not kept here any more")
@@ -276,9 +275,9 @@ def find_changes(
 
 
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
-    """The next of them, about `size` bytes, or what a second brings; none: that was all."""
+    """The next items, up to about `size` bytes or one second of work. Empty at the end."""
     batch: list[Item] = []
-    total, until = 0, time.monotonic() + TURN_SECONDS
+    total, until = 0, time.monotonic() + BATCH_SECONDS
     for item in source:
         batch.append(item)
         total += weigh(item)
@@ -287,23 +286,23 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
     return batch
 
 
-# --- The receiver: the entries of a version, then the blocks that are not here ---
+# --- The receiver: the entries of a version, then the missing blocks ---
 #
-# Law 1: everything that comes is checked: the version by its seal, the entries by the version's
-#        digest, each block by its own (the store checks those two); any error ends this transfer.
-# Law 2: what has come stays: a transfer that ended early goes on where it stopped.
-# Law 3: a peer that stops sending costs IDLE_SECONDS, one that never ends MAX_TRANSFER_LIFETIME.
+# Law 1: everything is checked: the version by its seal, the entries by the version's digest, each
+#        block by its own (the store checks those two). Any error ends the transfer.
+# Law 2: an interrupted transfer resumes where it stopped.
+# Law 3: a transfer ends after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
 # Law 4: memory is bounded by a few messages, whatever the size of the state.
-# Law 5: a shadow that is catching up finishes first: what it has copied would be read once more.
+# Law 5: a running catch-up finishes first; otherwise its files would have to be read again.
 
 CHANGES = "/hadelect.v1.Replication/Changes"
 BLOCKS = "/hadelect.v1.Replication/Blocks"
-IDLE_SECONDS = 15.0  # Who is at work says so every SIGN_SECONDS.
-QUESTION_BYTES = 32 * 1024  # Of the paths in one question for blocks.
+IDLE_SECONDS = 15.0  # A rate-limited sender sends something every KEEPALIVE_SECONDS.
+REQUEST_BYTES = 32 * 1024  # Of the paths in one request for blocks.
 
 
 class PeerError(Exception):
-    """The peer does not answer, or what it sent is not what it should be; in words."""
+    """The peer does not answer, or sent invalid data."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -326,7 +325,7 @@ class Downloads:
         self.changed: Callable[[], None] = lambda: None
 
     async def fetch(self, source: Name, line: Line) -> None:
-        """Whole, verified and durable when it returns. Raises PeerError, GoneError, StoreError."""
+        """Fetch, verify and sync a version. Raises PeerError, GoneError, StoreError."""
         began = asyncio.get_running_loop().time()
         self.progress = Progress(source, line.version, began)
         result = "failed"
@@ -380,7 +379,7 @@ class Downloads:
             finally:
                 await asyncio.shield(worker.do(incoming.close))
 
-    # --- entries -------------------------------------------------------------------------------
+    # --- Entries ---
 
     async def _entries(
         self, channel: grpc.aio.Channel, asker: pb.Asker, source: Name, line: Line
@@ -429,13 +428,13 @@ class Downloads:
 
         await self._deps.worker.do(take)
 
-    # --- blocks --------------------------------------------------------------------------------
+    # --- Blocks ---
 
     async def _missing(
         self, channel: grpc.aio.Channel, asker: pb.Asker, incoming: IncomingVersion, line: Line
     ) -> None:
         worker = self._deps.worker
-        wanted = await worker.do(lambda: Questions(incoming))
+        wanted = await worker.do(lambda: BlockRequests(incoming))
         assert self.progress is not None
         self.progress.of = incoming.bytes_missing
         while refs := await worker.do(wanted.next):
@@ -464,7 +463,7 @@ class Downloads:
         self.progress.got += sum(map(len, found))
         self.changed()
 
-    # --- both ----------------------------------------------------------------------------------
+    # --- Entries and blocks ---
 
     async def _answers(
         self, channel: grpc.aio.Channel, method: str, request: Any
@@ -476,8 +475,8 @@ class Downloads:
         reading = loop.create_task(_next_of(call))
         try:
             while isinstance(data := await reading, bytes):
-                reading = loop.create_task(_next_of(call))  # While this one is looked at.
-                if not data:  # It is at work.
+                reading = loop.create_task(_next_of(call))  # Read ahead.
+                if not data:  # A keepalive.
                     continue
                 self._deps.metrics.got(len(data))
                 await self._deps.rate_in.take(len(data))
@@ -497,18 +496,18 @@ async def _next_of(call: Any) -> Any:
         raise PeerError(f"it sent nothing for {IDLE_SECONDS:g} s") from None
 
 
-class Questions:
-    """What is missing, in questions for blocks. Used in the store's thread only."""
+class BlockRequests:
+    """Splits the missing blocks into requests. Used only in the store's thread."""
 
     def __init__(self, incoming: IncomingVersion) -> None:
-        """Takes what this disk has; may be long. Raises Refused, StoreError."""
+        """Copies the local blocks first, which may take long. Raises Refused, StoreError."""
         self._refs: Iterator[BlockRef] = incoming.missing()
         self._first = list(itertools.islice(self._refs, 1))
 
     def next(self) -> list[BlockRef]:
         batch, self._first = self._first, []
         size = sum(len(ref.path) for ref in batch)
-        while len(batch) < MOST_WANTED and size < QUESTION_BYTES:
+        while len(batch) < MAX_WANTED and size < REQUEST_BYTES:
             ref = next(self._refs, None)
             if ref is None:
                 break

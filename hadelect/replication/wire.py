@@ -1,7 +1,7 @@
-"""What replication daemons and HAD send each other: from bytes to checked values, and back.
+"""Encodes, decodes and checks the messages between replication daemons, and those from HAD.
 
-Law 1: what is not exactly a message of ours is a ProtocolError with the reason, never a crash.
-Law 2: unknown fields are ignored, so that a later version may say more.
+Law 1: a malformed message raises ProtocolError with the reason, and never crashes the daemon.
+Law 2: unknown fields are ignored, so that a later release can add some.
 """
 
 import itertools
@@ -28,25 +28,25 @@ from hadelect.runtime.fields import (
     text,
 )
 
-# Of the streams between daemons, and of the one with the HAD beside us. It stays 1 as long as
-# members of 438c4c2 are to be upgraded one by one: that release refuses any other. What it takes
-# from a later one (tests/formats/test_stream_samples.py runs its code):
-# - It passes over unknown fields of every message, an unknown method is UNIMPLEMENTED to the
-#   caller, and `said` of the word that proves the key is not read: there is room for more. HAD and
-#   the daemon beside it also pass over unknown words (the `oneof` of FromHad and ToHad).
-# - It ends the stream at another kind of Spoken, at words in another order or with another seal, at
-#   more than MAX_BYTES, and at numbers, names and texts beyond runtime/fields.py. It refuses an
-#   unknown Kind of entry, and blocks that unpack to more than MOST_UNPACKED.
-# - So what changes the order, the seals or the meaning of a field is done only with a peer that
-#   says in a new field of its Greeting that it can do it: who does not say so is of the first kind.
+# The protocol between daemons, and with the local HAD. It stays 1 as long as members of 438c4c2 are
+# to be upgraded one by one: that release refuses any other. It treats a later release as follows
+# (tests/formats/test_stream_samples.py runs its code):
+# - It ignores unknown fields, answers an unknown method with UNIMPLEMENTED, and does not read
+#   `said` of the message that proves the key. HAD and its daemon also ignore unknown messages (the
+#   `oneof` of FromHad and ToHad).
+# - It ends the stream at another kind of Spoken, at messages in another order or with another seal,
+#   at more than MAX_BYTES, and at numbers, names and texts beyond runtime/fields.py. It refuses an
+#   unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
+# - So change the order, the seals or the meaning of a field only with a peer that announces support
+#   in a new field of its Greeting.
 PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # Of one Word or one FromHad.
-NONCE = 16  # Bytes of a life or a nonce.
+NONCE = 16  # Bytes of a nonce, and of `life`, the random id of a process.
 
 
 @dataclass(frozen=True, slots=True)
 class Greeting:
-    """Who is there, and what must be the same on both sides."""
+    """The first message of a stream, with the settings that both sides must share."""
 
     version: str  # Of the software.
     members: tuple[str, ...]
@@ -56,8 +56,8 @@ class Greeting:
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
-    """A Word whose form is right; its seal is judged by whoever knows the stream."""
+class Envelope:
+    """A parsed pb.Word. Its seal is not checked yet, since that depends on the stream."""
 
     pool: str
     sender: Name
@@ -76,7 +76,7 @@ def parsed(kind: type[Message], data: bytes) -> Message:
         raise ProtocolError(f"not a {kind.__name__} of hadelect") from None
 
 
-# --- lines ----------------------------------------------------------------------------------------
+# --- Lines ---
 
 
 def put_line(line: Line | None) -> pb.Line | None:
@@ -106,12 +106,12 @@ def take_line(said: pb.Line) -> Line:
     return Line(version, ends, bounded(said.store, "store", MAX_NUMBER))
 
 
-# --- from HAD -------------------------------------------------------------------------------------
+# --- From HAD ---
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Who is in the pool, and where the replication daemons listen."""
+    """The members of the pool, and where their replication daemons listen."""
 
     daemons: tuple[Address, ...]  # Each under the name of its member, in the members' order.
     seats: tuple[int, ...]
@@ -134,16 +134,16 @@ def take_daemon(said: pb.Daemon) -> Address:
     return Address(text(said.member, "member"), at.host, at.port)
 
 
-# --- between daemons ------------------------------------------------------------------------------
+# --- Between daemons ---
 
 
-def open_word(data: object) -> Opened:
+def open_word(data: object) -> Envelope:
     """Raises ProtocolError."""
     assert isinstance(data, bytes)
     word = parsed(pb.Word, data)
     assert isinstance(word, pb.Word)
     sender = Name(text(word.sender, "sender"))
-    return Opened(text(word.pool, "pool"), sender, word.protocol, word.seal, word.said)
+    return Envelope(text(word.pool, "pool"), sender, word.protocol, word.seal, word.said)
 
 
 def put_greeting(greeting: Greeting) -> bytes:
@@ -159,11 +159,11 @@ def put_greeting(greeting: Greeting) -> bytes:
 
 def take_greeting(said: bytes) -> Greeting:
     """Raises ProtocolError."""
-    told = parsed(pb.Spoken, said)
-    assert isinstance(told, pb.Spoken)
-    if told.WhichOneof("words") != "greeting":
+    spoken = parsed(pb.Spoken, said)
+    assert isinstance(spoken, pb.Spoken)
+    if spoken.WhichOneof("words") != "greeting":
         raise ProtocolError("the first word is not a greeting")
-    greeting = told.greeting
+    greeting = spoken.greeting
     if len(greeting.life) != NONCE or len(greeting.nonce) != NONCE:
         raise ProtocolError(f"life and nonce are {NONCE} bytes each")
     members = tuple(text(name, "member") for name in greeting.members)
@@ -196,11 +196,11 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 
 def take_advert(said: bytes) -> Advert:
     """Raises ProtocolError."""
-    told = parsed(pb.Spoken, said)
-    assert isinstance(told, pb.Spoken)
-    if told.WhichOneof("words") != "advert":
+    spoken = parsed(pb.Spoken, said)
+    assert isinstance(spoken, pb.Spoken)
+    if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
-    advert = told.advert
+    advert = spoken.advert
     return Advert(
         line=take_line(advert.line) if advert.HasField("line") else None,
         known=take_version(advert.known) if advert.HasField("known") else None,
@@ -218,15 +218,15 @@ def take_advert(said: bytes) -> Advert:
 
 # --- Entries and blocks of a version ---
 #
-# A peer's are checked here or in the store.
+# Those from a peer are checked here or in the store.
 #
-# Law 1: nothing that is unpacked is larger than what was asked for, whatever the packed form says.
-# Law 2: blocks are copied as seldom as can be: protobuf would do it three times on either side.
+# Law 1: unpacked data is never larger than requested, whatever the packed form claims.
+# Law 2: blocks are copied as rarely as possible; protobuf would copy three times on either side.
 
 PART_BYTES = 2 << 20  # About what one message carries.
-PIECES = b"\x0a"  # What comes before the length of each of BlocksPart's `pieces`.
-MOST_UNPACKED = PART_BYTES + RUN * BLOCK  # A message ends with the piece that fills it.
-MORE = 1 << 60  # More than a message can have.
+PIECES = b"\x0a"  # The protobuf tag of BlocksPart's `pieces`.
+MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message ends with the piece that fills it.
+TOO_LONG = 1 << 60  # More than a message can have.
 LEVEL = 1  # Of zstd: faster than most disks and networks.
 
 
@@ -248,7 +248,7 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
 
 
 def take_entry(said: pb.EntryChange) -> EntryChange:
-    """Its form only: what it may be is the store's to judge. Raises Refused."""
+    """Checks only the form; the store checks the values. Raises Refused."""
     try:
         kind = Kind(said.kind)
     except ValueError:
@@ -305,7 +305,7 @@ def _varint(number: int) -> bytes:
 
 
 def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memoryview]:
-    """As many pieces as there are, for the first of `asked`. Raises Refused."""
+    """The pieces of a BlocksPart, which answer the first refs of `asked`. Raises Refused."""
     pieces = _plain(data)
     if pieces is None:
         part = _parsed(data)
@@ -321,7 +321,7 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
 
 
 def _plain(data: bytes) -> list[bytes | memoryview] | None:
-    """The pieces where they are; None: there is something else in it, or it is no BlocksPart."""
+    """The pieces, without a copy; None if the message contains anything else."""
     view, at = memoryview(data), 0
     found: list[bytes | memoryview] = []
     while data[at : at + 1] == PIECES:
@@ -338,7 +338,7 @@ def _length(varint: bytes) -> tuple[int, int]:
         number |= (byte & 0x7F) << 7 * used
         if byte <= 0x7F:
             return number, used + 1
-    return MORE, 0
+    return TOO_LONG, 0
 
 
 def _parsed(data: bytes) -> pb.BlocksPart:
@@ -350,7 +350,7 @@ def _parsed(data: bytes) -> pb.BlocksPart:
 
 def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]:
     total = sum(part.sizes)
-    allowed = min(MOST_UNPACKED, sum(ref.count for ref in asked[: len(part.sizes)]) * BLOCK)
+    allowed = min(MAX_UNPACKED, sum(ref.count for ref in asked[: len(part.sizes)]) * BLOCK)
     if total > allowed:
         raise Refused(f"{total} bytes are said to be packed, {allowed} at most were expected")
     try:

@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.core import record
 from hadelect.monitor import memory
-from hadelect.replication import aside_copies, catalog, json_files
+from hadelect.replication import catalog, json_files, switch
 from hadelect.replication import wire as replication_wire
 from hadelect.runtime import history, lock_file, replication_client, wire
 from hadelect.runtime import memory as member_memory
@@ -24,7 +24,7 @@ FORMATS = [
     ("`replication/`", catalog.FORMAT, "catalog"),
     ("`replication.note`", json_files.FORMAT, "replication.note"),
     ("`state.expected`", state_lock.FORMAT, "state.expected"),
-    ("`replication/aside/*/why.json`", aside_copies.FORMAT, ""),  # It is in the catalog's.
+    ("`replication/aside/*/why.json`", switch.ASIDE_FORMAT, ""),  # It is in the catalog's.
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
     ("`history`", history.FORMAT, "history"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),

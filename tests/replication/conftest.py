@@ -8,7 +8,7 @@ import pytest
 
 @pytest.fixture
 def place(tmp_path: Path) -> Iterator[Path]:
-    """In memory if possible: here processes die, not machines; no disk need be waited for."""
+    """In memory if possible: these tests kill processes, not machines, so they need no disk."""
     memory = Path("/dev/shm")
     if not os.access(memory, os.W_OK):
         yield tmp_path

@@ -1,4 +1,4 @@
-"""Replication daemons of one pool in one process, with real sockets, and a HAD for each by hand."""
+"""Replication daemons of one pool in one process, with real sockets and scripted HADs."""
 
 import asyncio
 import fcntl
@@ -22,7 +22,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.versions import Version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
-from hadelect.replication.driver import Worker
+from hadelect.replication.disk import Worker
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.store import Options, Store
 from hadelect.supervisor.systemd import Notifier
@@ -35,7 +35,7 @@ Settings = dict[str, Any]
 
 
 class Peer(Store):
-    """The store of a daemon that can be made to send something else than it holds."""
+    """A store that can be made to send altered blocks."""
 
     altered: Callable[[bytes], bytes] = staticmethod(bytes)
 
@@ -160,7 +160,7 @@ def joined(one: Running) -> bool:
 
 
 class Had:
-    """The word of a HAD, on its Unix socket."""
+    """A scripted HAD on the daemon's Unix socket."""
 
     def __init__(self, daemon: Daemon) -> None:
         self._daemon = daemon

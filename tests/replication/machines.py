@@ -39,7 +39,7 @@ class Member:
 
 
 def tree(path: Path) -> dict[bytes, tuple[object, ...]]:
-    """All of it that is replicated."""
+    """All replicated properties of its files."""
     found: dict[bytes, tuple[object, ...]] = {}
     if not os.path.lexists(path):
         return found
@@ -65,7 +65,7 @@ def same(one: Member, other: Member) -> bool:
 
 
 def send(source: Member, target: Member, line: Line | None = None) -> int:
-    """What the daemons do; the bytes that went over."""
+    """Transfer a version as the daemons do; return the bytes sent."""
     line = line or source.store.held
     assert line is not None
     base = target.store.held.version if target.store.held else None

@@ -1,4 +1,4 @@
-"""A policy that is just enough to see the daemon work: who leads snaps, who follows installs."""
+"""A minimal policy for tests of the daemon: the leader takes versions, the others install them."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ class State:
     working: bool = False
     due: bool = False
     offered: tuple[tuple[Name, Line], ...] = ()
-    bad: tuple[Name, ...] = ()  # Whose transfers failed since the last success.
+    bad: tuple[Name, ...] = ()  # Peers whose transfers failed since the last success.
     fetching: tuple[Name, Line] | None = None
     serial: int = 0
     failures: tuple[ev.Failed, ...] = ()

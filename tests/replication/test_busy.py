@@ -1,4 +1,4 @@
-"""Files that never rest are taken all the same, as they were at one instant."""
+"""Snapshots of files that keep changing show them as they were at one instant."""
 
 import errno
 import itertools
@@ -54,7 +54,7 @@ for number in range(1 << 40):
 
 @pytest.fixture
 def source(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
-    """As if it were too large to be looked at all over."""
+    """Treat the state as too large for a full scan."""
     monkeypatch.setattr(file_watcher, "FEW", 0)
     member = Member(place / "source")
     fill(member)
@@ -76,18 +76,19 @@ def writing(program: str, where: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Line | None:
-    """A snapshot while somebody writes; he rests after its third look. On a busy machine he might
-    write between any two: then there is no version, which is right and not what is asked here.
+    """Take a snapshot under a writer that pauses after the third round.
+
+    On a busy machine it could otherwise write in every round, and the snapshot would rightly fail.
     """
-    looks, news = itertools.count(1), WrittenPaths.news
+    looks, poll = itertools.count(1), WrittenPaths.poll
 
     def look(self: WrittenPaths) -> set[EntryPath] | None:
         if next(looks) == 3:
             writer.send_signal(signal.SIGSTOP)
-        return news(self)
+        return poll(self)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(WrittenPaths, "news", look)
+        patch.setattr(WrittenPaths, "poll", look)
         try:
             return source.snap()
         finally:
@@ -95,7 +96,7 @@ def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Line | None:
 
 
 def test_the_order_of_writes_is_kept(source: Member) -> None:
-    """Who writes to one file and then to another never finds the second without the first."""
+    """If one file is written and then another, no version has the second without the first."""
     taken = source.path / ".spool.hadelect"
     seen: set[int] = set()
     with writing(LOGS_THEN_FILE, source.spool) as writer:
@@ -188,10 +189,10 @@ def follow(source: Member, target: Member, versions: int) -> None:
 
 
 @pytest.mark.parametrize("versions", [1, 2, 3])
-def test_who_touches_a_large_copy_is_noticed(
+def test_a_write_to_a_large_copy_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch, versions: int
 ) -> None:
-    """The shadow, or what is live and will be one: nothing of it goes live with a later version."""
+    """A foreign write to the shadow, or to a future shadow, never goes live."""
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
     follow(source, target, versions)
@@ -215,20 +216,20 @@ def test_who_touches_a_large_copy_is_noticed(
     target.store.close()
 
 
-def test_who_writes_by_another_name_is_noticed_in_time(
+def test_a_write_through_a_hard_link_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Inotify does not tell of it: all of a large copy is looked at now and then."""
+    """The periodic full scan finds it, although inotify misses it."""
     monkeypatch.setattr(file_watcher, "FEW", 0)
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
     follow(source, target, 4)
     (place / "other name").hardlink_to(target.path / ".spool.hadelect" / "new")
     assert not target.store.catch_up()
-    target.store._parts.touched.since_survey()  # The link itself was told.
+    target.store._parts.touched.since_survey()  # inotify reported the link itself.
     target.store._parts.touched.surveyed()
     (place / "other name").write_bytes(b"?")
-    monkeypatch.setattr(file_watcher, "WHOLE_SECONDS", 0.0)
+    monkeypatch.setattr(file_watcher, "FULL_SCAN_SECONDS", 0.0)
     (source.spool / "last").write_bytes(b"all")
     source.snap()
     replicate(source, target)
@@ -239,7 +240,7 @@ def test_who_writes_by_another_name_is_noticed_in_time(
 def test_a_large_copy_is_not_looked_at_all_over(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With every version, but where it was touched."""
+    """Only the written paths are scanned for each version."""
     target = Member(place / "target")
     looked: list[bytes] = []
     at = file_tree.Scan.at
@@ -269,7 +270,7 @@ def refuse(_: int) -> int:
 
 
 def test_a_failed_snapshot_forgets_nothing(source: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What it was told of is in the next one."""
+    """The writes that were reported to it are in the next snapshot."""
 
     def fail(step: str) -> None:
         if step == "commit":
@@ -290,14 +291,14 @@ def test_what_grew_after_the_instant_is_in_the_next_version(
     """Although nobody writes to it any more."""
     log, taken = source.spool / "log", source.path / ".spool.hadelect" / "log"
     log.write_bytes(b"0")
-    asked, lines = WrittenPaths.news, iter((b"1", b"2", b"3"))
+    asked, lines = WrittenPaths.poll, iter((b"1", b"2", b"3"))
 
     def grow(self: WrittenPaths) -> set[EntryPath] | None:
         with log.open("ab") as file:
             file.write(next(lines, b""))
         return asked(self)
 
-    monkeypatch.setattr(WrittenPaths, "news", grow)
+    monkeypatch.setattr(WrittenPaths, "poll", grow)
     source.snap()
     assert (taken.read_bytes(), log.read_bytes()) == (b"012", b"0123")
     source.snap()
@@ -307,8 +308,8 @@ def test_what_grew_after_the_instant_is_in_the_next_version(
 async def test_small_versions_follow_a_large_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However long the last one took, the next one is soon due: it is another one."""
-    monkeypatch.setattr(file_watcher, "REST", 0.1)
+    """The pause after a snapshot is limited, however long that one took."""
+    monkeypatch.setattr(file_watcher, "MAX_PAUSE", 0.1)
     told: list[Changed] = []
     seen = file_watcher.SnapshotTrigger([tmp_path], lambda: 0.02, told.append, lambda _: None)
     seen.cost(1000.0)

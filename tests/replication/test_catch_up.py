@@ -1,4 +1,4 @@
-"""After an installation the shadow catches up: what was fetched is not in the live files alone."""
+"""After an installation the shadow catches up, so that the fetched version exists twice."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from tests.replication.machines import Member, fill, replicate, same, send, tree
 
 @pytest.fixture
 def fetched(place: Path) -> Member:
-    """A member with a second version of another's."""
+    """A member that has installed a second version from another one."""
     source, member = Member(place / "source"), Member(place / "member")
     fill(source)
     source.snap()
@@ -93,7 +93,7 @@ def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: P
 
 
 def test_a_controllee_was_quicker(fetched: Member) -> None:
-    """What it wrote over cannot be had: the catch-up ends, and the next snapshot is whole."""
+    """If a controllee overwrote a block, the catch-up ends and the next snapshot is complete."""
     overwrite(fetched, b"third")
     second = held(fetched)
     all_of_it(fetched)

@@ -28,7 +28,7 @@ def content(one: Running) -> dict[str, bytes]:
 
 
 async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
-    """A directory is replicated: at the first word of HAD, and then at every settled write."""
+    """A directory is replicated when HAD names the leader, and then after every settled write."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "spool").mkdir()
         (leader.root / "spool/job.1").write_bytes(os.urandom(3 * MIB + 17))
@@ -68,7 +68,7 @@ async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) 
 
 
 async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
-    """A version that nobody with the key vouches for: not a block of it is asked for."""
+    """No block is requested of a version that was sealed with another key."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
         forged = Forged("test")
         leader.daemon.peers._local.seal = forged
@@ -107,7 +107,7 @@ async def test_another_key_is_no_member(tmp_path: Path) -> None:
     key = tmp_path / "key"
     key.write_bytes(b"0123456789abcdef")
     async with pool(tmp_path, 2) as (one, other):
-        other.daemon.peers._links[one.daemon.driver.rules.me].conversation.end("test")  # type: ignore[union-attr]
+        other.daemon.peers._links[one.daemon.driver.rules.me].peer_stream.end("test")  # type: ignore[union-attr]
         other.daemon.peers._sealer = type(other.daemon.peers._sealer)(
             "test", other.daemon.driver.rules.me, type(other.daemon._prepared.seal)("x", b"y" * 16)
         )
@@ -168,7 +168,7 @@ async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
 
 
 async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
-    """A HAD that says it is somebody else's is told so; ours is not taken for gone."""
+    """The HAD of another member is refused with the reason, and ours stays connected."""
     async with pool(tmp_path) as (one, other), Had(one.daemon) as had:
         had._daemon = other.daemon
         await had.leads(7)
@@ -224,7 +224,7 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
 async def test_a_clean_stop_among_too_many_processes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """There is no thread to be had (systemd's TasksMax): it closes its doors all the same."""
+    """The daemon stops cleanly even if it cannot start a thread (systemd's TasksMax)."""
 
     def start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
@@ -234,7 +234,7 @@ async def test_a_clean_stop_among_too_many_processes(
     monkeypatch.undo()
 
 
-# --- the members change ---
+# --- The members change ---
 
 
 def told_of(*daemons: Running) -> pb.Daemons:
@@ -248,7 +248,7 @@ def told_of(*daemons: Running) -> pb.Daemons:
 
 
 async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> None:
-    """A new one, of which no file knows, gets the state; a removed one gets no more."""
+    """A new member that no configuration file lists gets the state; a removed one does not."""
     members, daemons = addresses(3), addresses(3)
     old = [config(members[:2], place, daemons[:2], tmp_path) for place in range(2)]
     async with (
@@ -291,7 +291,7 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
         (pb.Daemon(member="a:1", address="a:2", seat=64), pb.Daemon()),
     ],
 )
-def test_a_list_that_is_none_is_refused(one: pb.Daemon, other: pb.Daemon) -> None:
+def test_an_invalid_member_list_is_refused(one: pb.Daemon, other: pb.Daemon) -> None:
     """No address, one seat or one name for two, a seat beyond all."""
     with pytest.raises(ProtocolError):
         take_daemons(pb.Daemons(daemons=[one, other]))

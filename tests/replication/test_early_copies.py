@@ -11,12 +11,11 @@ from typing import Never
 
 import pytest
 
-from hadelect.replication import blocks, disk, snapshot, snapshot_cache
-from hadelect.replication.blocks import Copy, Reader
+from hadelect.replication import blocks, disk, snapshot
+from hadelect.replication.blocks import Copy, EarlyCopies, Reader
 from hadelect.replication.file_watcher import EntryPath, WrittenPaths
 from hadelect.replication.manifest import BLOCK
 from hadelect.replication.snapshot import PathsToCheck, Snapshot
-from hadelect.replication.snapshot_cache import EarlyCopies
 from tests.replication.machines import Member, replicate, same
 
 CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.
@@ -25,7 +24,7 @@ CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.
 @pytest.fixture
 def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Member, Member]]:
     """The leader has a large new file in a new directory."""
-    monkeypatch.setattr(snapshot_cache, "SMALL", BLOCK)
+    monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", BLOCK)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)  # As after REPLICATION_SETTLE.
     made = Member(tmp_path / "leader"), Member(tmp_path / "other")
     (made[0].spool / "deep").mkdir(parents=True)
@@ -45,7 +44,7 @@ def test_it_is_read_once(pair: tuple[Member, Member], monkeypatch: pytest.Monkey
     def again(*_: object) -> Never:
         pytest.fail("it was read for the copy")
 
-    monkeypatch.setattr(Reader, "shared", again)
+    monkeypatch.setattr(Reader, "read_and_clone", again)
     leader, other = pair
     leader.snap()
     assert shadow(leader) == CONTENT
@@ -74,7 +73,7 @@ def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.M
     assert same(leader, other)
 
 
-@pytest.mark.parametrize("what", ["create_nameless", "fill", "name"])
+@pytest.mark.parametrize("what", ["create_nameless", "fill", "link"])
 def test_a_disk_that_does_not_take_it(
     pair: tuple[Member, Member], what: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,7 +96,7 @@ def test_a_disk_that_does_not_take_it(
 def test_when_it_is_copied_later(
     pair: tuple[Member, Member], why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A copy that would cost what is needed, or be in vain, or that nobody can vouch for."""
+    """No early copy is used if space is short, it is needless, or the file has changed."""
     leader, _ = pair
     large = leader.spool / "deep" / "large"
     begin = EarlyCopies.begin
@@ -107,7 +106,7 @@ def test_when_it_is_copied_later(
                 EarlyCopies, "reset", lambda self, _: setattr(self, "_needed", 1 << 60)
             )
         case "too many":
-            monkeypatch.setattr(snapshot_cache, "MOST_COPIES", 0)
+            monkeypatch.setattr(blocks, "MAX_EARLY_COPIES", 0)
         case "it is there":
             shutil.copytree(leader.spool, leader.path / ".spool.hadelect")
         case _:
@@ -118,9 +117,9 @@ def test_when_it_is_copied_later(
                 return copy
 
             monkeypatch.setattr(EarlyCopies, "begin", and_changed)
-            monkeypatch.setattr(WrittenPaths, "news", lambda _: set())
+            monkeypatch.setattr(WrittenPaths, "poll", lambda _: set())
     named: list[int] = []
-    monkeypatch.setattr(disk, "name", lambda fd, *_: named.append(fd))
+    monkeypatch.setattr(disk, "link", lambda fd, *_: named.append(fd))
     leader.snap()
     assert not named
     assert shadow(leader) == large.read_bytes()

@@ -1,4 +1,4 @@
-"""Who writes to the live files is noticed in time."""
+"""Writes to the live files are noticed in time."""
 
 import asyncio
 import os
@@ -10,9 +10,7 @@ from tests.runtime.members import until
 
 
 async def test_the_first_write_after_a_snapshot_began_is_told_at_once(tmp_path: Path) -> None:
-    """Also while the last one has not paid for itself, so that the next one is long not due: from
-    here on a crash loses something.
-    """
+    """Even during the pause after a costly snapshot: from now on a crash loses something."""
     told: list[Changed] = []
     trigger = SnapshotTrigger([tmp_path], lambda: 0.02, told.append, lambda _: None)
     watching = asyncio.create_task(trigger.run())
@@ -44,6 +42,6 @@ async def test_names_that_are_not_utf8(tmp_path: Path) -> None:
         trigger.begin()
         before = len(told)
         await until(lambda path=path, before=before: path.write_text("x") and len(told) > before)
-    assert not trigger._watchers[0].over
+    assert not trigger._watchers[0].failed
     watching.cancel()
     trigger.close()

@@ -1,4 +1,4 @@
-"""A disk that takes nothing: clear words, the old version stays, and it goes on afterwards."""
+"""A full or read-only disk: a clear message, the old version stays, and recovery afterwards."""
 
 import contextlib
 import ctypes
@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.replication.__main__ import is_transient
 from hadelect.replication.errors import StoreError
 from hadelect.replication.manifest import BLOCK
-from hadelect.replication.process import may_pass
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 
 CLONE_NEWNS = 0x00020000
@@ -65,7 +65,7 @@ def _full_at_a_start(source: Member, disk: Path) -> None:
             pass
     with pytest.raises(StoreError, match="see that there is room") as refused:
         target.open()
-    assert may_pass(refused.value)
+    assert is_transient(refused.value)
     (disk / "others").unlink()
     target.store = target.open()
     assert same(source, target)

@@ -1,4 +1,4 @@
-"""What attacks on the store found: each of these once lost or altered something."""
+"""Regression tests of the store: each of these cases once lost or altered data."""
 
 import mmap
 import os
@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.replication import blocks, disk, file_tree, shadow, store_parts
 from hadelect.replication.catalog import Row
-from hadelect.replication.errors import HiddenError, StoreError
+from hadelect.replication.errors import ParentReplacedError, StoreError
 from hadelect.replication.file_tree import signature
 from hadelect.replication.manifest import BLOCK, RUN
 from hadelect.replication.shadow import Shadow
@@ -43,8 +43,8 @@ def test_what_a_broken_off_transfer_wrote_over(
 ) -> None:
     """A leader dies in the middle of one, the standby leads: all that it keeps can be restored."""
     leader, standby = pair
-    monkeypatch.setattr(store_parts, "YOUNG", 0.0)
-    monkeypatch.setattr(blocks, "CROWD", 0 if crowded else blocks.CROWD)
+    monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
+    monkeypatch.setattr(blocks, "MAX_WASTE", 0 if crowded else blocks.MAX_WASTE)
     old = os.urandom(2 * BLOCK)
     for number in range(4 if crowded else 1):
         (leader.spool / "n").write_bytes(b"%d" % number)
@@ -77,9 +77,7 @@ def test_what_a_broken_off_transfer_wrote_over(
 def test_a_former_leaders_files_are_no_copy(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What was written through mapped memory after its last version changed no time: as a shadow it
-    is read before it is believed.
-    """
+    """Writes through mapped memory change no time, so its files are hashed as a shadow."""
     former, leader = pair
     monkeypatch.setattr(shadow, "AT_ONCE", BLOCK)  # A small state would be read by the way.
     data = former.spool / "db"
@@ -147,7 +145,7 @@ def test_another_state_file(pair: tuple[Member, Member], more: bool) -> None:
 def test_a_write_that_ends_after_the_look_is_taken(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The kernel stamps a file when a write begins: inotify's word counts, not its times."""
+    """The kernel sets the time when a write begins, so inotify's event counts, not the time."""
     leader, _ = pair
     data = leader.spool / "data"
     data.write_bytes(b"half")
@@ -173,7 +171,7 @@ def test_a_clone_under_a_writer_is_not_believed(
     time.sleep(PROVEN)
 
     def clone(source: int, target: int, at: int, length: int) -> bool:
-        """As a file system does that can."""
+        """Imitate a file system with reflinks."""
         if length == 0:
             return False
         writer = os.open(leader.queue, os.O_WRONLY)
@@ -189,7 +187,7 @@ def test_a_clone_under_a_writer_is_not_believed(
 
 
 def test_a_root_that_becomes_a_link(pair: tuple[Member, Member]) -> None:
-    """Nothing that no peer would take is taken: it is said at once, with the remedy."""
+    """A snapshot that every peer would refuse fails at once, with the remedy."""
     leader, _ = pair
     (leader.spool / "job").write_bytes(b"1")
     leader.snap()
@@ -200,14 +198,14 @@ def test_a_root_that_becomes_a_link(pair: tuple[Member, Member]) -> None:
 
 
 def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) -> None:
-    """Or put in the place of that directory: what is open is not what a controllee would see."""
+    """If the parent directory is replaced, our open files are not those of a controllee."""
     leader, standby = pair
     leader.queue.write_bytes(b"1")
     leader.snap()
     replicate(leader, standby)
     standby.path.rename(place / "hidden")
     standby.path.mkdir()
-    with pytest.raises(HiddenError, match="was something mounted there"):
+    with pytest.raises(ParentReplacedError, match="was something mounted there"):
         standby.store.look()
     standby.path.rmdir()
     (place / "hidden").rename(standby.path)
@@ -215,7 +213,7 @@ def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) ->
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root: becomes somebody else")
-def test_read_only_files_of_who_is_not_root(tmp_path: Path) -> None:
+def test_read_only_files_without_root(tmp_path: Path) -> None:
     """A file of mode 0400 that is replaced, again and again."""
     child = os.fork()
     if child == 0:
@@ -280,7 +278,7 @@ def test_holes_stay_holes(pair: tuple[Member, Member]) -> None:
 
 @pytest.mark.full
 def test_a_purge_of_many_files_takes_little_memory(pair: tuple[Member, Member]) -> None:
-    """What goes is read in pages, not all at once."""
+    """The removed entries are read in pages, not all at once."""
     leader, _ = pair
     for number in range(8_000):
         (leader.spool / f"{number:0100d}").touch()

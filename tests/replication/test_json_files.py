@@ -1,4 +1,4 @@
-"""What is remembered of a copy over a restart never makes it younger."""
+"""A restart never makes a copy look younger than it is."""
 
 import json
 from pathlib import Path

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from hadelect.replication import disk, shadow, snapshot, snapshot_cache
+from hadelect.replication import blocks, disk, shadow, snapshot
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, send, tree
 
@@ -30,7 +30,7 @@ def test_killed_at_every_step(what: str, place: Path) -> None:
 @pytest.mark.full
 def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The same of a new file that is copied while it is read."""
-    monkeypatch.setattr(snapshot_cache, "SMALL", 0)
+    monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     assert _killed("snapshot", place, _before_a_step) > 12
 
@@ -68,7 +68,7 @@ def test_killed_in_a_switch_that_cannot_go_on(lost: str, place: Path) -> None:
 
 
 def _killed(what: str, place: Path, killer: Killer) -> int:
-    """At the first step, at the second, ... until it comes to its end: how many there were."""
+    """Kill it at each step in turn until it finishes; return the number of steps."""
     prepared, world = place / "prepared", place / "world"
     world.mkdir()
     old, new = _prepared(world, what)
@@ -87,7 +87,7 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
         _work(member, source, what)
         assert _contents(member) == new, (what, at)
         assert not member.store.look(exact=True).dirty, (what, at)
-        if what == "restore":  # Whole and live, or never heard of.
+        if what == "restore":  # Either switched in or abandoned.
             assert member.store.received is None, at
         if what == "catch up":
             _written_over(member)
@@ -197,7 +197,7 @@ def _in_a_write(left: int) -> None:
 
 
 def _dies(world: Path, what: str, prepare: Callable[[], None]) -> bool:
-    """In a child, which is gone all of a sudden, as prepared; False: it came to its end."""
+    """Run it in a child that dies abruptly; False if it finished first."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -227,7 +227,7 @@ class Unsynced:
         names = ("create", "make_directory", "make_link", "exchange", "move")
         for name, place in {**changes, **dict.fromkeys(names, 0)}.items():
             patch.setattr(disk, name, self._noted(getattr(disk, name), place))
-        patch.setattr(disk, "name", self._named)
+        patch.setattr(disk, "link", self._named)
         patch.setattr(disk, "unlink", self._unlinked)
         patch.setattr(disk, "sync", self._synced)
         patch.setattr(disk, "sync_all", self._all_synced)
@@ -249,7 +249,7 @@ class Unsynced:
     def _named(self, fd: int, directory: int, name: bytes) -> None:
         os.link(f"/proc/self/fd/{fd}", name, dst_dir_fd=directory)
         self._note(fd, "content")
-        self._note(directory, "name")
+        self._note(directory, "link")
 
     def _unlinked(self, directory: int, name: bytes) -> None:
         """It is gone with its content; in a shadow it may not come back."""
@@ -286,7 +286,7 @@ def test_a_copy_that_had_no_name_survives_a_power_cut(
     place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The same of a new file that is copied while it is read."""
-    monkeypatch.setattr(snapshot_cache, "SMALL", 0)
+    monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     _survives("snapshot", place, monkeypatch)
 

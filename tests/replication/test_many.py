@@ -26,7 +26,7 @@ def test_a_hundred_thousand_files(place: Path) -> None:
     (leader.spool / "50" / "one\nmore").write_bytes(b"new")
     second = leader.snap()
     assert second is not None
-    news = [*leader.store.read_only.changes(second.version, first.version)]
-    assert [change.path for change in news] == [b"50/one\nmore"]
+    poll = [*leader.store.read_only.changes(second.version, first.version)]
+    assert [change.path for change in poll] == [b"50/one\nmore"]
     leader.store.close()
     other.store.close()

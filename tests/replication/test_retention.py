@@ -17,8 +17,9 @@ DAY = 86400
 @pytest.mark.parametrize(("keep", "cost"), [(3, 48), (5, 25), (10, 5), (20, 3)])
 @pytest.mark.parametrize("each", [20, 600])
 def test_a_mistake_of_the_last_day_can_be_undone(keep: int, cost: int, each: int) -> None:
-    """Whoever looks, at any time, finds `keep` versions at most, the newest, and one from before
-    the mistake; one that was made an hour ago costs `cost` hours of other changes at most.
+    """At any time at most `keep` versions exist, with the newest and one from before the mistake.
+
+    Undoing a mistake of an hour ago costs at most `cost` hours of other changes.
     """
     taken: list[tuple[int, float]] = []
     for now in range(0, 6 * DAY, each):
@@ -49,7 +50,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
     """
     clock = [0.0]
     monkeypatch.setattr(time, "time", lambda: clock[0])
-    monkeypatch.setattr(blocks, "CROWD", 20 * BLOCK)
+    monkeypatch.setattr(blocks, "MAX_WASTE", 20 * BLOCK)
     member = Member(place / "member")
     fill(member)
     contents = {}

@@ -79,7 +79,7 @@ async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
 
 
 async def test_orders_are_answered(tmp_path: Path) -> None:
-    """What the policy refuses is exit 1 with its words."""
+    """A refusal by the policy gives exit code 1 and its message."""
     async with pool(tmp_path) as (one, _):
         answer = await typed(one, "accept", "--accept-loss", "--reason", "the disk burnt")
         assert (answer.exit_code, answer.stderr) == (1, "hadelect: refused: not by this policy\n")
@@ -87,7 +87,7 @@ async def test_orders_are_answered(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("order", [("restore", "7.1"), ("accept", "--accept-loss")])
 async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[str]) -> None:
-    """Not an empty one: who reads the history later asks for it."""
+    """An empty reason is refused, because the history needs one."""
     async with pool(tmp_path) as (one, _):
         answer = await typed(one, *order, "--reason", " ")
         assert answer.exit_code == 1

@@ -1,4 +1,4 @@
-"""The store on a real disk: what one store snapped, another one receives, installs and goes on."""
+"""The store on a real disk: one store takes versions, another receives and installs them."""
 
 import contextlib
 import errno
@@ -15,7 +15,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.versions import End, Line, Version, contains
 from hadelect.core.vocabulary import Term
-from hadelect.replication import disk, shadow, snapshot_cache, store_parts
+from hadelect.replication import blocks, disk, shadow, store_parts
 from hadelect.replication.errors import (
     EmptyStateError,
     GoneError,
@@ -97,7 +97,7 @@ def test_old_versions_come_back(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A version that is kept can be made live again, as a new one; one that is not kept is gone."""
-    monkeypatch.setattr(store_parts, "YOUNG", 0.0)
+    monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
     lines, trees = [], []
     for turn in range(5):
         with source.queue.open("r+b") as file:
@@ -119,7 +119,7 @@ def test_old_versions_come_back(
 
 
 def test_what_is_expected_at_a_start(source: Member, target: Member) -> None:
-    """All that is held, from the first version on; whoever marks it looks, too."""
+    """All roots of the held version are expected, from the first version on; mark() checks them."""
     assert source.store.expected_files.missing() == ""
     source.queue.rename(source.queue.with_name("elsewhere"))
     assert source.store.expected_files.missing() == ""
@@ -224,7 +224,7 @@ def test_a_mark_costs_nothing_and_is_served(source: Member, target: Member) -> N
 
 
 def test_a_line_that_lost_is_kept_aside(source: Member) -> None:
-    """Plain files with a reason, until somebody says that they may go."""
+    """They are plain files with a reason, kept until an operator deletes them."""
     source.snap()
     before = tree(source.spool)
     path = source.store.set_aside("it forked")
@@ -387,9 +387,7 @@ def test_a_store_of_an_earlier_release(source: Member) -> None:
 
 
 def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
-    """A file that was only touched: its time goes over, no block of it does, and nobody who was
-    touched for himself is taken for changed.
-    """
+    """Of a touched file only the time is sent, and a touched copy does not count as changed."""
     line = source.snap()
     replicate(source, target)
     os.utime(source.queue, ns=(1, 1_000_000_007))
@@ -437,7 +435,7 @@ def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) 
 
 
 def test_a_first_installation_keeps_no_empty_directory(source: Member, target: Member) -> None:
-    """What is prepared on a new standby is nothing that was lost; a file in it would be."""
+    """An empty directory on a new standby is not kept aside; one with a file in it is."""
     source.snap()
     target.spool.mkdir()
     send(source, target)
@@ -451,7 +449,7 @@ def test_a_first_installation_keeps_no_empty_directory(source: Member, target: M
 def test_a_copy_that_was_deleted_is_not_kept_aside(
     source: Member, target: Member, left: str
 ) -> None:
-    """All that is left of it is in what comes; unless somebody wrote to it besides."""
+    """The new version has all that is left of it, unless it was also written to."""
     source.snap()
     replicate(source, target)
     while target.store.catch_up():
@@ -515,7 +513,7 @@ def test_what_is_held_comes_back_beside_what_was_received(source: Member, target
 def test_a_repair_that_lost_its_shadow(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is held is held all the same."""
+    """The held version stays held."""
     source.snap()
     replicate(source, target)
     while target.store.catch_up():
@@ -573,7 +571,7 @@ def test_how_many_are_kept_may_change(source: Member) -> None:
     assert len(source.store.versions()) == 1
 
 
-@pytest.mark.parametrize("room", [0, snapshot_cache.MOST_BYTES])
+@pytest.mark.parametrize("room", [0, blocks.MAX_CACHED_BYTES])
 def test_a_block_that_changes_under_the_copy(
     source: Member, monkeypatch: pytest.MonkeyPatch, room: int
 ) -> None:
@@ -581,7 +579,7 @@ def test_a_block_that_changes_under_the_copy(
     instant all the same, and is served whole: what was looked at, if it was kept (`room`), else
     what is there by then. The rest is in the next version.
     """
-    monkeypatch.setattr(snapshot_cache, "MOST_BYTES", room)
+    monkeypatch.setattr(blocks, "MAX_CACHED_BYTES", room)
     source.snap()
     with source.queue.open("r+b") as file:
         file.write(b"looked at")
@@ -635,7 +633,7 @@ def test_rot_does_not_go_live(
 
 
 def rot(member: Member, path: Path, at: int) -> None:
-    """A byte of the disk is another one; nothing else tells."""
+    """Change one byte without a change of the signature."""
     with path.open("r+b") as file:
         file.seek(at)
         file.write(b"?")

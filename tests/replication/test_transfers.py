@@ -15,17 +15,17 @@ from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Name, Term
 from hadelect.replication import transfer, wire
-from hadelect.replication.files import SnapshotCommand
+from hadelect.replication.driver import SnapshotCommand
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.peers import (
     WATCH,
-    Conversation,
     MessageSealer,
+    PeerStream,
     Seal,
     read_word,
     transcript,
 )
-from hadelect.replication.transfer import MOST_OWED, SMALL, PeerError, RateLimit
+from hadelect.replication.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from hadelect.runtime.session import StreamEnded
 from tests.certificates import certify
 from tests.replication.daemons import Had, Running, Settings, pool, until
@@ -128,10 +128,12 @@ async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
         await working
 
 
-async def test_who_must_go_slowly_is_alive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_rate_limited_sender_does_not_time_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A part that waits for REPLICATION_RATE_LIMIT longer than a silent peer is waited for."""
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 4.0)
-    monkeypatch.setattr(transfer, "SIGN_SECONDS", 0.05)
+    monkeypatch.setattr(transfer, "KEEPALIVE_SECONDS", 0.05)
     async with pool(tmp_path, rate_limit=MIB // 8) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(MIB))
         await had.leads(7)
@@ -220,12 +222,12 @@ async def test_nobody_waits_for_a_snapshot_command_once_the_controllee_ends() ->
     await asyncio.wait_for(running, 20)
 
 
-async def test_a_greeting_that_is_repeated_is_none(tmp_path: Path) -> None:
-    """Who has only heard it cannot take the place of the daemon that said it."""
+async def test_a_replayed_greeting_is_refused(tmp_path: Path) -> None:
+    """An eavesdropper cannot replay a greeting to replace the daemon that sent it."""
     async with pool(tmp_path) as (leader, backup):
         name = backup.daemon.driver.rules.me
         link = leader.daemon.peers._links[name]
-        first = link.conversation
+        first = link.peer_stream
         assert first
         peers = backup.daemon.peers
         overheard = peers._sealer.word(peers._greeting(), b"", 0)
@@ -237,11 +239,11 @@ async def test_a_greeting_that_is_repeated_is_none(tmp_path: Path) -> None:
             await call.write(overheard)
             with pytest.raises(StreamEnded, match="repeated by somebody else"):
                 await read_word(call)
-        assert link.conversation is first
+        assert link.peer_stream is first
 
 
 async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
-    """It is paid for by what comes after it. What was given up costs nothing."""
+    """A small piece delays later ones instead. A cancelled piece delays nothing."""
     limit = [1]
     rate = RateLimit(lambda: limit[0])
     large = asyncio.create_task(rate.take(1 << 20))
@@ -253,7 +255,7 @@ async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
     limit[0] = 1 << 20
     await asyncio.wait_for(rate.take(1 << 17), 20)
     limit[0] = 1
-    small = [asyncio.create_task(rate.take(SMALL)) for _ in range(2 * MOST_OWED // SMALL)]
+    small = [asyncio.create_task(rate.take(SMALL)) for _ in range(2 * MAX_BACKLOG // SMALL)]
     _, waiting = await asyncio.wait(small, timeout=0.1)
     assert waiting, "many small ones are a large one"
     limit[0] = 0
@@ -261,7 +263,7 @@ async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
 
 
 async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) -> None:
-    """Who still holds its output open holds up nothing, and is killed."""
+    """A leftover process that keeps the output open delays nothing, and is killed."""
     command = ("/bin/sh", "-c", f"sleep 1000 & echo $! > {tmp_path}/live0/pid")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, backup),
@@ -275,7 +277,7 @@ async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) ->
 
 
 async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Path) -> None:
-    """No version is taken, and its last words are told."""
+    """No version is taken, and the end of its output is reported."""
     command = ("/bin/sh", "-c", "echo no socket; exit 3")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, backup),
@@ -290,7 +292,7 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
 
 
 class Wire:
-    """The end of a gRPC stream on which a script is heard."""
+    """One end of a gRPC stream that delivers scripted messages."""
 
     def __init__(self, *said: object) -> None:
         self._said = iter(said)
@@ -322,12 +324,12 @@ def word(number: int, term: int, greetings: tuple[bytes, bytes] = GREETINGS) -> 
     ],
     ids=["sound", "replayed", "reordered", "of another stream", "truncated", "another's"],
 )
-async def test_a_word_counts_once_and_in_its_place(
+async def test_messages_count_once_and_in_order(
     said: tuple[Any, ...], heard: list[int], why: str
 ) -> None:
-    """The first word that is not the next one of this stream ends it; what came before counts."""
-    conversation = Conversation(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS))
+    """The first message out of sequence ends the stream; earlier ones count."""
+    peer_stream = PeerStream(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS))
     took: list[int] = []
-    ended = await conversation.converse(lambda advert: took.append(advert.leads))
+    ended = await peer_stream.run(lambda advert: took.append(advert.leads))
     assert took == heard
     assert why in ended

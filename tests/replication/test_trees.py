@@ -1,4 +1,4 @@
-"""Whatever happens to a tree, whoever leads: a copy is the same, and what is kept comes back."""
+"""After any changes of a tree and of the leader, copies are equal and versions restorable."""
 
 import contextlib
 import os
@@ -48,7 +48,7 @@ class Trees(RuleBasedStateMachine):
         self.backup.store.close()
         shutil.rmtree(self.home)
 
-    # --- what a scheduler does ---
+    # --- What a scheduler does ---
 
     def at(self, name: bytes) -> Path:
         return self.leader.spool / os.fsdecode(name)
@@ -115,7 +115,7 @@ class Trees(RuleBasedStateMachine):
     def touch(self, when: int) -> None:
         os.utime(self.leader.queue, ns=(when, when))
 
-    # --- what replication does ---
+    # --- What replication does ---
 
     @rule()
     def snap(self) -> None:
@@ -137,7 +137,7 @@ class Trees(RuleBasedStateMachine):
 
     @rule(name=NAMES)
     def touch_the_copy(self, name: bytes) -> None:
-        """Somebody else, where the next version will be made."""
+        """A foreign write to the shadow."""
         path = self.backup.path / ".spool.hadelect" / os.fsdecode(name)
         if path.is_file() and not path.is_symlink():
             path.write_bytes(b"strange")

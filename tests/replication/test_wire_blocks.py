@@ -1,4 +1,4 @@
-"""Blocks as they travel: written and read by hand, and a BlocksPart all the same."""
+"""The hand-written encoding of blocks is compatible with protobuf's BlocksPart."""
 
 import pytest
 from google.protobuf.message import DecodeError

@@ -1,4 +1,4 @@
-"""The policy's work on files, one piece at a time: replication/files.py, pretended.
+"""The policy's work on files, one piece at a time: replication/driver.py, pretended.
 
 Law 1: each piece is answered exactly once, in the life that asked for it.
 Law 2: what has begun when the process dies is done or not; the next life finds which.
