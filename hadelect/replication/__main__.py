@@ -23,7 +23,6 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
-from hadelect.replication.driver import Core
 from hadelect.replication.errors import EmptyStateError, LockedError, StoreError
 from hadelect.runtime.arguments import Arguments, UsageError, parse
 from hadelect.runtime.ports import PortError
@@ -41,7 +40,7 @@ KEPT = 32 << 20  # Bytes.
 STOP_SECONDS = 5.0  # Then a clean stop is given up: a disk hangs.
 
 
-def main(argv: list[str], core: Core) -> NoReturn:
+def main(argv: list[str]) -> NoReturn:
     try:
         arguments = parse(argv)
         prepared = prepare(read(arguments))
@@ -51,7 +50,7 @@ def main(argv: list[str], core: Core) -> NoReturn:
         refuse(error.lines, TRANSIENT if error.passing else CONFIGURATION)
     lower_priority()
     tune_malloc()
-    asyncio.run(Process(prepared, core, lambda: read(arguments)).live())
+    asyncio.run(Process(prepared, lambda: read(arguments)).live())
     os._exit(BUG)  # Not reached: live() ends the process.
 
 
@@ -100,9 +99,8 @@ def end(code: int, text: str = "") -> NoReturn:
 
 
 class Process:
-    def __init__(self, prepared: Prepared, core: Core, read: Callable[[], Config]) -> None:
+    def __init__(self, prepared: Prepared, read: Callable[[], Config]) -> None:
         self._prepared = prepared
-        self._core = core
         self._read = read
         self._systemd = Notifier(os.environ)
         self._daemon: Daemon | None = None
@@ -111,7 +109,7 @@ class Process:
     async def live(self) -> NoReturn:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
-        process = MemberDeps(self._core, self._crashed, self._systemd, read=self._read)
+        process = MemberDeps(policy, self._crashed, self._systemd, read=self._read)
         try:
             daemon = self._daemon = await Daemon.open(self._prepared, process)
             await daemon.start()
@@ -164,4 +162,4 @@ class Process:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:], policy)
+    main(sys.argv[1:])

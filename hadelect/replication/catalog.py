@@ -235,6 +235,16 @@ class Catalog:
         """The number of the version that a side holds."""
         return int(self.get(f"side{side}"))
 
+    @property
+    def live_number(self) -> int:
+        """The number of the held version."""
+        return self.version_of(self.live)
+
+    @property
+    def shadow_number(self) -> int:
+        """The number of the version in the shadow."""
+        return self.version_of(1 - self.live)
+
     def erase(self, number: int) -> None:
         """Remove the head, an unfinished version; within a transaction."""
         for table in ("entries", "chunks"):
@@ -251,7 +261,7 @@ class Catalog:
         """Mark the shadow as unknown and a received version as incomplete; in a transaction."""
         side = 1 - self.live
         query = "UPDATE versions SET complete = 0 WHERE id = ? AND id > ?"
-        self.db.execute(query, (self.version_of(side), self.version_of(self.live)))
+        self.db.execute(query, (self.version_of(side), self.live_number))
         self.put(f"side{side}", NOTHING)
 
     def has_doubtful(self) -> bool:

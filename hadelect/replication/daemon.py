@@ -48,7 +48,7 @@ from hadelect.runtime.log import Log
 from hadelect.runtime.ports import Place, PortError
 from hadelect.runtime.reload import Found as FoundFiles
 from hadelect.runtime.reload import Outcome, Reloader
-from hadelect.runtime.resolver import AddressBook, Lookup, Resolver, lookup
+from hadelect.runtime.resolver import AddressBook, Resolver, lookup
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
 from hadelect.runtime.threads import in_a_thread
 from hadelect.runtime.tls import Credentials, TlsError, credentials
@@ -64,28 +64,20 @@ MAX_REQUEST = 128 << 10  # Bytes of one received message.
 CALLS = 32  # At once, on one connection.
 
 
-@dataclass(frozen=True, slots=True)
-class Services:
-    peers: Peers
-    uploads: Uploads
-    local: LocalHad
-    state_service: StateService
-    metrics: Metrics
-
-
 def server_options() -> transport.Options:
     own = {"grpc.max_receive_message_length": MAX_REQUEST, "grpc.max_concurrent_streams": CALLS}
     return [*(dict(transport.server_options()) | own).items()]
 
 
-def build_server(services: Services) -> grpc.aio.Server:
+def build_server(
+    peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
+) -> grpc.aio.Server:
     """Made without ports; runtime/ports.py adds them."""
-    server = strict_server(server_options(), lambda: services.metrics.refused("junk"))
-    uploads = services.uploads
+    server = strict_server(server_options(), lambda: metrics.refused("junk"))
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.
     calls: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
-        "Watch": grpc.stream_stream_rpc_method_handler(services.peers.accept),
+        "Watch": grpc.stream_stream_rpc_method_handler(peers.accept),
         "Changes": grpc.unary_stream_rpc_method_handler(
             uploads.changes, request_deserializer=pb.ChangesRequest.FromString
         ),
@@ -95,10 +87,10 @@ def build_server(services: Services) -> grpc.aio.Server:
     }
     server.add_registered_method_handlers("hadelect.v1.Replication", calls)
     follow: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
-        "Follow": grpc.stream_stream_rpc_method_handler(services.local.follow)
+        "Follow": grpc.stream_stream_rpc_method_handler(local.follow)
     }
     server.add_registered_method_handlers("hadelect.v1.Local", follow)
-    add_StateServicer_to_server(services.state_service, server)
+    add_StateServicer_to_server(state_service, server)
     return server
 
 
@@ -215,8 +207,7 @@ class MemberDeps:
     core: Core
     crashed: Callable[[], None]
     systemd: Notifier
-    look: Lookup = lookup
-    read: Callable[[], Config] | None = None  # Reloads the configuration; may raise ConfigError.
+    read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
 
 
 class Daemon:
@@ -229,20 +220,22 @@ class Daemon:
         store = await worker.do(lambda: Store.open(*options_of(prepared.config)))
         return cls(prepared, process, (worker, store))
 
-    def __init__(self, prepared: Prepared, process: MemberDeps, opened: Any) -> None:
+    def __init__(
+        self, prepared: Prepared, process: MemberDeps, opened: tuple[Worker, Store]
+    ) -> None:
         self._prepared = prepared
         self._systemd = process.systemd
         self._worker, self.store = opened
-        self._upload_worker = Worker("lending")
+        self._upload_worker = Worker("uploads")
         self.config, self.log = prepared.config, prepared.log
         rules = prepared.rules
         self.metrics, self.alone = Metrics(rules.peers), not rules.peers
         self.driver = Driver(rules, process.core, process.crashed)
-        self._reloads = Reloader(self, process.read or (lambda: prepared.config))
+        self._reloads = Reloader(self, process.read)
         ours = local_member_of(prepared)
-        self.book = AddressBook(addresses_of(self.config), Resolver(process.look), lambda: None)
+        self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
         self.peers = Peers(ours, self.book, self)
-        deps = self._deps()
+        deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
@@ -252,18 +245,18 @@ class Daemon:
         self.trigger = SnapshotTrigger(
             self.spec.roots, lambda: self.spec.settle, self.driver.submit, self._warn
         )
-        self._files(process.crashed)
+        self._build_file_work(process.crashed)
         self.note_file = NoteFile(self.config.state_dir, self._warn)
         uploads = Uploads(ours, deps, self.book.host)
         self._server = build_server(
-            Services(self.peers, uploads, self.local, self.state_service, self.metrics)
+            self.peers, uploads, self.local, self.state_service, self.metrics
         )
         self._http: HttpServer | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
 
-    def _deps(self) -> TransferDeps:
+    def _transfer_deps(self) -> TransferDeps:
         return TransferDeps(
             store=self.store,
             worker=self._worker,
@@ -275,12 +268,20 @@ class Daemon:
             lifetime=lambda: self.spec.transfer_lifetime,
         )
 
-    def _files(self, crashed: Callable[[], None]) -> None:
+    def _build_file_work(self, crashed: Callable[[], None]) -> None:
         command = SnapshotCommand(
             lambda: self.spec.snapshot_command, lambda: self.local.controllee_may_run
         )
         tools = FileTools(
-            self.store, self._worker, self.trigger, self.downloads, command, self.metrics
+            store=self.store,
+            worker=self._worker,
+            trigger=self.trigger,
+            downloads=self.downloads,
+            command=command,
+            metrics=self.metrics,
+            done=self._on_work_done,
+            warn=self._warn,
+            restart=lambda: self.stop_soon(EXIT_RESTART),
         )
         self.files = FileWork(tools, self.driver.submit, crashed)
         sources = StateSources(
@@ -296,12 +297,8 @@ class Daemon:
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
-        self.files.done = self._on_work_done
-        self.files.warned = self._warn
-        self.files.hidden = lambda: self.stop_soon(EXIT_RESTART)
         self.downloads.changed = self.state_view.touch
-        self.state_service = StateService(self.driver, self.state_view, self.store, self._worker)
-        self.state_service.roots, self.state_service.tell = self.spec.roots, self._log_command
+        self.state_service = StateService(self.driver, self.state_view, sources, self._log_command)
 
     @property
     def spec(self) -> ReplicationSpec:

@@ -14,7 +14,6 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Decided, carry_out
 from hadelect.core.replication.events import (
     Accept,
-    Advert,
     AskRestore,
     Event,
     Failed,
@@ -30,7 +29,7 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Line, Replica, continued
-from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.disk import Worker
 from hadelect.replication.errors import (
     EmptyStateError,
@@ -42,8 +41,11 @@ from hadelect.replication.errors import (
     store_errors,
 )
 from hadelect.replication.file_watcher import SnapshotTrigger
+from hadelect.replication.json_files import NoteFile
+from hadelect.replication.local_had import LocalHad
 from hadelect.replication.manifest import Refused
 from hadelect.replication.metrics import Metrics
+from hadelect.replication.peers import Peers
 from hadelect.replication.snapshot import LineOf
 from hadelect.replication.store import Store
 from hadelect.replication.transfer import Downloads, PeerError
@@ -67,33 +69,14 @@ class Core(Protocol):
     def lag_at(self, state: Any, now: Millis, /) -> Millis: ...
 
 
-class FilesPort(Protocol):
-    def begin(self, effect: effects.Work) -> None: ...
-    def cancel(self, effect: effects.Cancel) -> None: ...
-    def waive(self) -> None: ...
-
-
-class PeersPort(Protocol):
-    def announce(self, to: Name, advert: Advert) -> None: ...
-
-
-class LocalPort(Protocol):
-    def report(self, replica: Replica) -> None: ...
-    def errand_done(self, effect: effects.ErrandDone) -> None: ...
-
-
-class NotesPort(Protocol):
-    def keep(self, note: effects.Note) -> None: ...
-
-
 @dataclass(frozen=True, slots=True)
 class World:
     """Everything the effects touch."""
 
-    files: FilesPort
-    peers: PeersPort
-    local: LocalPort
-    note_file: NotesPort
+    files: "FileWork"
+    peers: Peers
+    local: LocalHad
+    note_file: NoteFile
     emit: Callable[[effects.Emit], None]
     late: Callable[[float], None]
 
@@ -191,7 +174,7 @@ class Driver:
 
     def _wake(self, due: float) -> None:
         self._timer = None
-        self._worldly.late(self._loop.time() - due)
+        self._booted_world.late(self._loop.time() - due)
         self.submit(Tick())
 
     def close(self) -> None:
@@ -201,43 +184,43 @@ class Driver:
     # --- Effects ---
 
     @property
-    def _worldly(self) -> World:
+    def _booted_world(self) -> World:
         assert self._world is not None
         return self._world
 
     def look(self, effect: effects.Look) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def mark(self, effect: effects.Mark) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def snapshot(self, effect: effects.Snapshot) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def fetch(self, effect: effects.Fetch) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def install(self, effect: effects.Install) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def restore(self, effect: effects.Restore) -> None:
-        self._worldly.files.begin(effect)
+        self._booted_world.files.begin(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
-        self._worldly.files.cancel(effect)
+        self._booted_world.files.cancel(effect)
 
     def announce(self, effect: effects.Announce) -> None:
-        self._worldly.peers.announce(effect.to, effect.advert)
+        self._booted_world.peers.announce(effect.to, effect.advert)
 
     def report(self, effect: effects.Report) -> None:
         self._reported = effect.replica
-        self._worldly.local.report(effect.replica)
+        self._booted_world.local.report(effect.replica)
 
     def errand_done(self, effect: effects.ErrandDone) -> None:
-        self._worldly.local.errand_done(effect)
+        self._booted_world.local.errand_done(effect)
 
     def waive(self, _: effects.Waive) -> None:
-        self._worldly.files.waive()
+        self._booted_world.files.waive()
 
     def answer(self, effect: effects.Answer) -> None:
         waiting = self._commands.get(effect.id)
@@ -245,10 +228,10 @@ class Driver:
             waiting.set_result(effect)
 
     def note(self, effect: effects.Note) -> None:
-        self._worldly.note_file.keep(effect)
+        self._booted_world.note_file.keep(effect)
 
     def emit(self, effect: effects.Emit) -> None:
-        self._worldly.emit(effect)
+        self._booted_world.emit(effect)
 
 
 # --- REPLICATION_SNAPSHOT_COMMAND: the scheduler writes out its state before a snapshot ---
@@ -379,6 +362,9 @@ class FileTools:
     downloads: Downloads
     command: SnapshotCommand
     metrics: Metrics
+    done: Callable[[], None]  # Called after each piece of work.
+    warn: Callable[[str], None]
+    restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
 
 
 class FileWork:
@@ -391,10 +377,6 @@ class FileWork:
         self._submit = submit
         self._crashed = crashed
         self._running: dict[int, asyncio.Task[None]] = {}
-        self.done: Callable[[], None] = lambda: None  # Called after each piece of work.
-        self.warned: Callable[[str], None] = lambda _: None
-        # Called on HiddenError, to restart the process.
-        self.hidden: Callable[[], None] = lambda: None
         self._warnings: tuple[str, ...] = ()
 
     # --- Called by the driver ---
@@ -413,7 +395,7 @@ class FileWork:
         try:
             self._tools.store.expected_files.waive()
         except OSError as error:
-            self.warned(f"a start on nothing cannot be allowed: {error}; make it writable")
+            self._tools.warn(f"a start on nothing cannot be allowed: {error}; make it writable")
 
     async def _guarded(self, effect: effects.Work) -> None:
         try:
@@ -426,7 +408,7 @@ class FileWork:
         finally:
             self._running.pop(effect.id, None)
         self._submit(event)
-        self.done()
+        self._tools.done()
 
     async def _answer(self, effect: effects.Work) -> Event:
         began = asyncio.get_running_loop().time()
@@ -437,7 +419,7 @@ class FileWork:
         except tuple(kind for kind, _ in FAILURES) as error:
             failure = next(found for kind, found in FAILURES if isinstance(error, kind))
             if isinstance(error, ParentReplacedError):
-                self.hidden()
+                self._tools.restart()
             result = failure.value
             return Failed(effect.id, failure, str(error))
         finally:
@@ -530,7 +512,7 @@ class FileWork:
     def _report_rot(self) -> None:
         for path in self._tools.store.rotten():
             self._tools.metrics.refused("rot")
-            self.warned(
+            self._tools.warn(
                 f"the copy of {path} had rotted: mended; look at the kernel's log and disks"
             )
 
@@ -538,5 +520,5 @@ class FileWork:
         """Warn once of each socket or device that is not replicated."""
         for text in warnings:
             if text not in self._warnings:
-                self.warned(text)
+                self._tools.warn(text)
         self._warnings = warnings

@@ -52,7 +52,7 @@ class LocalBlocks:
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
         self._rows = parts.reader.rows
-        self._number = parts.catalog.version_of(parts.catalog.live)
+        self._number = parts.catalog.live_number
         self._filter = bytearray()  # By a digest's first bytes: 1 if it may be in the index.
         self._of: tuple[int, bytes] | None = None
         self._row: Row | None = None
@@ -221,7 +221,6 @@ class IncomingVersion:
                 self._plan()
             except OSError as error:
                 raise store_error("the shadow of STATE_FILE", error) from error
-        page: list[tuple[int, bytes, int, int]] = []
         after: tuple[int, bytes, int] = (-1, b"", 0)
         while True:
             page = self._db.execute(

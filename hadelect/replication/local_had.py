@@ -131,7 +131,6 @@ class LocalHad:
     def _on_message(self, data: bytes) -> None:
         """Raises ProtocolError."""
         message = parsed(pb.FromHad, data)
-        assert isinstance(message, pb.FromHad)
         if message.protocol != PROTOCOL:
             raise ProtocolError(f"protocol {message.protocol}, we speak {PROTOCOL}: restart both")
         if message.pool != self._pool or message.member != self._me:

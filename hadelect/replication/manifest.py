@@ -118,12 +118,11 @@ def version_digest(buckets: bytes) -> str:
     return blake3(buckets).hexdigest()
 
 
-def check_entry(change: EntryChange, roots: int) -> EntryChange:
+def check_entry(change: EntryChange, roots: int) -> None:
     """Raises Refused unless the entry is valid for a STATE_FILE with so many roots."""
     why = _entry_error(change, roots)
     if why:
         raise Refused(f"entry {change.path[:200]!r} of root {change.root}: {why}")
-    return change
 
 
 def _entry_error(change: EntryChange, roots: int) -> str:

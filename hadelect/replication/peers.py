@@ -345,7 +345,6 @@ class Link:
     name: Name
     log: "RateLimited[str]"
     peer_stream: PeerStream | None = None
-    channel: grpc.aio.Channel | None = None
     life: bytes = b""
     trouble: str = "not reached yet"
     advert: Advert | None = None  # The last one on this stream.

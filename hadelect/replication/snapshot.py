@@ -113,14 +113,7 @@ class Collector:
         except OSError:  # It is no link any more.
             return True
         header = self._header(found, found.stat, Kind.SYMLINK)
-        change = EntryChange(
-            header.root,
-            header.path,
-            header.kind,
-            uid=header.uid,
-            gid=header.gid,
-            target=os.fsencode(target),
-        )
+        change = replace(header, target=os.fsencode(target))
         sign = self._sign(found, found.stat)
         return self.draft.put(change, header_hash(change).digest(), 0, sign)
 
@@ -195,16 +188,7 @@ class Collector:
             if changed or not known.copy.is_complete:
                 self.early_copies.drop(spot)
         header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
-        change = EntryChange(
-            header.root,
-            header.path,
-            header.kind,
-            header.mode,
-            header.uid,
-            header.gid,
-            size,
-            stat.st_mtime_ns,
-        )
+        change = replace(header, size=size, mtime_ns=stat.st_mtime_ns)
         return blocks.end(change, sign)
 
 
@@ -425,7 +409,7 @@ def _attempt(
 ) -> SnapshotResult | None:
     """None: a block changed between the look and the copy."""
     parts.reader.forget()
-    held = parts.catalog.version(parts.catalog.version_of(parts.catalog.live))
+    held = parts.catalog.version(parts.catalog.live_number)
     parts.early_copies.reset(held.size if held is not None else 0)
     with parts.catalog.transaction():
         drafted = _make_draft(parts, line_of, exact=exact, accept_empty=accept_empty)

@@ -21,7 +21,8 @@ from hadelect.replication.driver import Driver
 from hadelect.replication.errors import StoreError, store_errors
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.manifest import EntryChange
-from hadelect.replication.store import AsideCopy, KeptVersion, Store
+from hadelect.replication.store import KeptVersion, Store
+from hadelect.replication.switch import AsideCopy
 from hadelect.replication.transfer import Downloads, next_batch
 from hadelect.replication.wire import weight
 from hadelect.runtime.fields import put_replica, put_version
@@ -117,22 +118,22 @@ class StateView:
     # --- The reply ---
 
     def reply(self) -> pb.StateReply:
-        of = self._sources
-        told = of.local.told
+        sources = self._sources
+        told = sources.local.told
         reply = pb.StateReply(
-            pool=of.pool,
-            member=of.me,
+            pool=sources.pool,
+            member=sources.me,
             leader=told.leader or "",
             term=told.term,
             leads=told.leads,
-            roots=[str(root) for root in of.roots],
-            replica=put_replica(of.replica()),
+            roots=[str(root) for root in sources.roots],
+            replica=put_replica(sources.replica()),
             versions=[put_kept(version) for version in self._versions],
             asides=[put_aside(one) for one in self.asides],
-            peers=[put_peer(view) for view in of.peers()],
+            peers=[put_peer(view) for view in sources.peers()],
             warnings=self._warnings(),
         )
-        running = of.downloads.progress
+        running = sources.downloads.progress
         if running is not None:
             seconds = asyncio.get_running_loop().time() - running.began
             version = put_version(running.version)
@@ -194,13 +195,15 @@ VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
 
 
 class StateService(StateServicer):
-    def __init__(self, driver: Driver, shown: StateView, store: Store, worker: Worker) -> None:
+    def __init__(
+        self, driver: Driver, view: StateView, sources: StateSources, log: Callable[[str], None]
+    ) -> None:
         self._driver = driver
-        self._view = shown
-        self._store = store
-        self._worker = worker
-        self.roots: Sequence[Path] = ()
-        self.tell: Callable[[str], None] = lambda _: None
+        self._view = view
+        self._store = sources.store
+        self._worker = sources.worker
+        self._roots = sources.roots
+        self._log = log
 
     # --- Queries ---
 
@@ -231,7 +234,7 @@ class StateService(StateServicer):
 
     def _entry(self, change: EntryChange) -> pb.ShownEntry:
         return pb.ShownEntry(
-            root=str(self.roots[change.root]),
+            root=str(self._roots[change.root]),
             path=change.path,
             kind=change.kind.name.lower(),
             mode=change.mode,
@@ -274,7 +277,7 @@ class StateService(StateServicer):
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         because = reason(request.reason, request.operator)
-        self.tell(f"the line kept aside as {printable(request.aside)} is deleted: {because}")
+        self._log(f"the line kept aside as {printable(request.aside)} is deleted: {because}")
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
 

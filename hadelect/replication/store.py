@@ -47,6 +47,7 @@ from hadelect.replication.store_parts import (
 )
 from hadelect.replication.switch import (
     AsideCopies,
+    AsideCopy,
     Switch,
     exclusive_lock,
     repair_version,
@@ -82,16 +83,6 @@ class KeptVersion:
     entries: int
     size: int  # Bytes of its files.
     live: bool  # It is the held version.
-
-
-@dataclass(frozen=True, slots=True)
-class AsideCopy:
-    """A copy of live files that were replaced by a version without their changes."""
-
-    name: str  # "7.42", "7.42-2", "none"; what `hadelect state forget` takes.
-    path: Path
-    because: str
-    taken_at: float
 
 
 # --- Opening, with recovery from a crash ---
@@ -157,7 +148,7 @@ class ExpectedFiles:
     def write(self, *, seen: bool = True) -> None:
         """Write the list if it changed. On a full disk the old one stays until the next version."""
         parts = self._parts
-        held = parts.catalog.version_of(parts.catalog.live)
+        held = parts.catalog.live_number
         taken = parts.catalog.version(held) if held != NOTHING else None
         rows = parts.reader.rows
         tops = [
@@ -356,7 +347,7 @@ class Store:
 
     def _read_held(self) -> None:
         catalog = self._parts.catalog
-        live, shadow = (catalog.version_of(side) for side in (catalog.live, 1 - catalog.live))
+        live, shadow = catalog.live_number, catalog.shadow_number
         held, received = catalog.version(live), catalog.version(shadow)
         self.held = held.line if held is not None else None
         whole = received is not None and shadow > live and not catalog.has_doubtful()
@@ -415,7 +406,7 @@ class Store:
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
-        side, held = catalog.live, catalog.version(catalog.version_of(catalog.live))
+        side, held = catalog.live, catalog.version(catalog.live_number)
         if held is None:
             raise GoneError("there is no version here that could be marked: take a snapshot")
         if because := self.expected_files.missing():
@@ -438,7 +429,7 @@ class Store:
         version. Raises StoreError.
         """
         behind = is_behind(self._parts) and self._incoming is None
-        if not behind or self._lost == self._parts.catalog.version_of(self._parts.catalog.live):
+        if not behind or self._lost == self._parts.catalog.live_number:
             return False
         more = False
         try:
@@ -446,7 +437,7 @@ class Store:
                 self._catch_up = self._catch_up or CatchUp(self._parts)
                 more = self._catch_up.advance(seconds)
         except GoneError:  # A controllee overwrote a block; the next snapshot fills the shadow.
-            self._lost = self._parts.catalog.version_of(self._parts.catalog.live)
+            self._lost = self._parts.catalog.live_number
         finally:
             if not more:
                 self._end_unfinished_work()
@@ -482,7 +473,6 @@ class Store:
         deleted.
         """
         self._end_unfinished_work()
-        self._read_held()
         if line not in {self.received, self.held}:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
         self._parts.written.close()
@@ -508,7 +498,7 @@ class Store:
 
     def versions(self) -> list[KeptVersion]:
         """Newest first, without those that are about to be dropped."""
-        live = self._parts.catalog.version_of(self._parts.catalog.live)
+        live = self._parts.catalog.live_number
         taken = self._parts.catalog.versions()
         kept = retained([(one.id, one.taken_at) for one in taken], self.keep, time.time())
         return [
@@ -571,10 +561,7 @@ class Store:
 
     def asides(self) -> list[AsideCopy]:
         """Oldest first."""
-        return [
-            AsideCopy(name, self._asides.path / name, because, taken_at)
-            for name, because, taken_at in self._asides.all()
-        ]
+        return self._asides.all()
 
     def forget(self, name: str) -> None:
         """Delete a kept copy. Raises StoreError if there is none of this name."""

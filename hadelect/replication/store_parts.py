@@ -71,7 +71,8 @@ class StoreParts:
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
         young = {number for number, at in taken if abs(now - at) < MIN_KEPT_SECONDS}
-        wanted = {*retained(taken, keep, now), *young, *pinned, *self._sides()}
+        sides = self.catalog.version_of(0), self.catalog.version_of(1)
+        wanted = {*retained(taken, keep, now), *young, *pinned, *sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return
@@ -83,10 +84,6 @@ class StoreParts:
             with self.catalog.transaction():
                 waste = self.packs.drop_unneeded(Rows(self.catalog).replaced())
             self.packs.free(waste)
-
-    def _sides(self) -> list[int]:
-        sides = (self.catalog.version_of(0), self.catalog.version_of(1))
-        return [number for number in sides if number]
 
     def close(self) -> None:
         self.reader.forget()
@@ -114,7 +111,7 @@ class StoreParts:
 def is_behind(parts: StoreParts) -> bool:
     """Whether the shadow holds an older version than the live files do (or none)."""
     catalog = parts.catalog
-    return catalog.version_of(1 - catalog.live) < catalog.version_of(catalog.live)
+    return catalog.shadow_number < catalog.live_number
 
 
 def recover_catch_up(parts: StoreParts) -> None:
@@ -134,7 +131,7 @@ class CatchUp:
         """Raises OSError."""
         catalog = parts.catalog
         self._parts = parts
-        self.number = catalog.version_of(catalog.live)
+        self.number = catalog.live_number
         parts.reader.forget()
         with catalog.transaction():
             self._shadow = Shadow(catalog, parts.roots, self.number)

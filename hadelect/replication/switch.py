@@ -8,6 +8,7 @@ import stat
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.core.versions import Line
@@ -89,7 +90,7 @@ class Switch:
 
     def plan(self) -> Plan:
         """Record that the shadow will become live; within a transaction. Raises GoneError."""
-        number = self.catalog.version_of(1 - self.catalog.live)
+        number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
         return plan
@@ -139,7 +140,7 @@ class Switch:
 
         They may differ from our last version without a new signature, for example by mapped memory.
         """
-        number = self.catalog.version_of(self.catalog.live)
+        number = self.catalog.live_number
         taken = self.catalog.version(number)
         if taken is not None and taken.line.store == self.catalog.number:
             self.catalog.db.execute(
@@ -192,7 +193,7 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
 
     A newer received version is given up, because it occupies the shadow.
     """
-    if parts.catalog.version_of(1 - parts.catalog.live) > held.id:
+    if parts.catalog.shadow_number > held.id:
         with parts.catalog.transaction():
             parts.catalog.lose_shadow()
         for number in parts.catalog.unfinished():
@@ -247,6 +248,16 @@ PARTIAL = ".partial"
 COPY_BYTES = 1 << 20
 
 
+@dataclass(frozen=True, slots=True)
+class AsideCopy:
+    """A copy of live files that were replaced by a version without their changes."""
+
+    name: str  # "7.42", "7.42-2", "none"; what `hadelect state forget` takes.
+    path: Path
+    because: str
+    taken_at: float
+
+
 class AsideCopies:
     def __init__(self, directory: Path) -> None:
         """Removes a copy that was interrupted."""
@@ -287,7 +298,7 @@ class AsideCopies:
             name = f"{version}-{again}"
         return name
 
-    def all(self) -> list[tuple[str, str, float]]:
+    def all(self) -> list[AsideCopy]:
         """Oldest first."""
         found = []
         for path in self.path.iterdir():
@@ -296,15 +307,16 @@ class AsideCopies:
             try:
                 why = json.loads((path / WHY).read_text())
                 check_format(path / WHY, why, ASIDE_FORMAT)
-                found.append((path.name, str(why["because"]), float(why["taken_at"])))
+                because, taken_at = str(why["because"]), float(why["taken_at"])
             except NewerError as error:
-                found.append((path.name, str(error), path.lstat().st_mtime))
+                because, taken_at = str(error), path.lstat().st_mtime
             except (OSError, ValueError, KeyError, TypeError):
-                found.append((path.name, f"{WHY} cannot be read", path.lstat().st_mtime))
-        return sorted(found, key=lambda aside: (aside[2], aside[0]))
+                because, taken_at = f"{WHY} cannot be read", path.lstat().st_mtime
+            found.append(AsideCopy(path.name, path, because, taken_at))
+        return sorted(found, key=lambda aside: (aside.taken_at, aside.name))
 
     def forget(self, name: str) -> None:
-        if name not in {aside[0] for aside in self.all()}:
+        if name not in {aside.name for aside in self.all()}:
             raise StoreError(f"there is no copy {name!r} aside: see `hadelect state list`")
         disk.remove_tree(self._fd, PARTIAL.encode())
         disk.move(self._fd, os.fsencode(name), PARTIAL.encode())

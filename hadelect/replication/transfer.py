@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 
 import grpc
 import grpc.aio
-from google.protobuf.message import DecodeError
 
 from hadelect.core.frozen import dataclass
 from hadelect.core.versions import Line, Version
@@ -22,10 +21,10 @@ from hadelect.replication import wire
 from hadelect.replication.disk import Worker
 from hadelect.replication.errors import GoneError, StoreError
 from hadelect.replication.incoming import IncomingVersion
-from hadelect.replication.manifest import BlockRef, EntryChange, Refused
+from hadelect.replication.manifest import BlockRef, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
-from hadelect.replication.store import ReadOnlyStore, Store
+from hadelect.replication.store import Store
 from hadelect.runtime.fields import ProtocolError, put_version, take_version
 from hadelect.runtime.resolver import Unresolvable
 from hadelect.runtime.session import STREAM_ERRORS, reason
@@ -130,7 +129,12 @@ class Uploads:
 
     def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
         """Raises GoneError."""
-        line, base, source = find_changes(self._deps.store.read_only, version, asked)
+        read_only = self._deps.store.read_only
+        line = read_only.knows(version)
+        if line is None:
+            raise GoneError(f"version {version} is not kept here any more")
+        base = asked if asked is not None and read_only.knows(asked) is not None else None
+        source = read_only.changes(version, base)
         part = pb.ChangesPart(
             line=wire.put_line(line), mac=self._local.seal.of_line(line), base=put_version(base)
         )
@@ -263,17 +267,6 @@ class PartsAhead:
                 yield b""
 
 
-def find_changes(
-    read_only: ReadOnlyStore, version: Version, asked: Version | None
-) -> tuple[Line, Version | None, Iterator[EntryChange]]:
-    """The version's line, the base that is used, and the changes. Raises GoneError."""
-    line = read_only.knows(version)
-    if line is None:
-        raise GoneError(f"version {version} is not kept here any more")
-    base = asked if asked is not None and read_only.knows(asked) is not None else None
-    return line, base, read_only.changes(version, base)
-
-
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
     """The next items, up to about `size` bytes or one second of work. Empty at the end."""
     batch: list[Item] = []
@@ -372,7 +365,7 @@ class Downloads:
             while await worker.do(self._deps.store.catch_up):
                 pass
         async with await self._peers.channel(source) as channel:
-            incoming = await self._entries(channel, asker, source, line)
+            incoming = await self._entries(channel, asker, line)
             try:
                 await self._missing(channel, asker, incoming, line)
                 await worker.do(incoming.complete)
@@ -382,7 +375,7 @@ class Downloads:
     # --- Entries ---
 
     async def _entries(
-        self, channel: grpc.aio.Channel, asker: pb.Asker, source: Name, line: Line
+        self, channel: grpc.aio.Channel, asker: pb.Asker, line: Line
     ) -> IncomingVersion:
         held = self._deps.store.held
         base = held.version if held is not None else None
@@ -393,7 +386,7 @@ class Downloads:
         ended = whole = False
         try:
             async for data in self._answers(channel, CHANGES, request):
-                part = parsed(data)
+                part = wire.parsed(pb.ChangesPart, data, 4 * LIST_BYTES)
                 if incoming is None:
                     incoming = await self._begin(part, line, base)
                 await self._take_entries(incoming, part)
@@ -514,13 +507,3 @@ class BlockRequests:
             batch.append(ref)
             size += len(ref.path) + 16
         return batch
-
-
-def parsed(data: bytes) -> pb.ChangesPart:
-    """Raises ProtocolError."""
-    if len(data) > 4 * LIST_BYTES:
-        raise ProtocolError(f"{len(data)} bytes of entries at once")
-    try:
-        return pb.ChangesPart.FromString(data)
-    except DecodeError:
-        raise ProtocolError("not a ChangesPart of hadelect") from None

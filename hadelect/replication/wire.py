@@ -6,6 +6,7 @@ Law 2: unknown fields are ignored, so that a later release can add some.
 
 import itertools
 from collections.abc import Iterator, Sequence
+from typing import TypeVar
 
 import zstandard
 from google.protobuf.message import DecodeError, Message
@@ -66,10 +67,13 @@ class Envelope:
     said: bytes
 
 
-def parsed(kind: type[Message], data: bytes) -> Message:
+Parsed = TypeVar("Parsed", bound=Message)
+
+
+def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
     """Raises ProtocolError."""
-    if len(data) > MAX_BYTES:
-        raise ProtocolError(f"{len(data)} bytes, at most {MAX_BYTES} are allowed")
+    if len(data) > limit:
+        raise ProtocolError(f"{len(data)} bytes, at most {limit} are allowed")
     try:
         return kind.FromString(data)
     except DecodeError:
@@ -141,7 +145,6 @@ def open_word(data: object) -> Envelope:
     """Raises ProtocolError."""
     assert isinstance(data, bytes)
     word = parsed(pb.Word, data)
-    assert isinstance(word, pb.Word)
     sender = Name(text(word.sender, "sender"))
     return Envelope(text(word.pool, "pool"), sender, word.protocol, word.seal, word.said)
 
@@ -160,7 +163,6 @@ def put_greeting(greeting: Greeting) -> bytes:
 def take_greeting(said: bytes) -> Greeting:
     """Raises ProtocolError."""
     spoken = parsed(pb.Spoken, said)
-    assert isinstance(spoken, pb.Spoken)
     if spoken.WhichOneof("words") != "greeting":
         raise ProtocolError("the first word is not a greeting")
     greeting = spoken.greeting
@@ -197,7 +199,6 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 def take_advert(said: bytes) -> Advert:
     """Raises ProtocolError."""
     spoken = parsed(pb.Spoken, said)
-    assert isinstance(spoken, pb.Spoken)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
     advert = spoken.advert
