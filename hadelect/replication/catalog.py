@@ -162,7 +162,7 @@ class Catalog:
             raise NewerError(self.path, found)
         if found != FORMAT:
             raise StoreError(
-                f"{self.path} is of no release (format {found}): remove {self.path.parent}; this"
+                f"{self.path} has an unknown format ({found}): remove {self.path.parent}; this"
                 " member then begins without a version of its own"
             )
 

@@ -292,7 +292,7 @@ class SnapshotCommand:
         if process.returncode and self._wanted():
             output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
             tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
-            raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no word'}")
+            raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
 
     async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
         """Return early if the controllee may no longer run: a stop must not wait for this."""
@@ -395,7 +395,7 @@ class FileWork:
         try:
             self._tools.store.expected_files.waive()
         except OSError as error:
-            self._tools.warn(f"a start on nothing cannot be allowed: {error}; make it writable")
+            self._tools.warn(f"a start without state cannot be allowed: {error}; make it writable")
 
     async def _guarded(self, effect: effects.Work) -> None:
         try:
@@ -513,7 +513,7 @@ class FileWork:
         for path in self._tools.store.rotten():
             self._tools.metrics.refused("rot")
             self._tools.warn(
-                f"the copy of {path} had rotted: mended; look at the kernel's log and disks"
+                f"the copy of {path} was damaged and is repaired; check the kernel's log and disks"
             )
 
     def _warn(self, warnings: tuple[str, ...]) -> None:

@@ -196,7 +196,7 @@ class IncomingVersion:
         file, last = self._file
         header = replace(change, first=last.first, blocks=last.blocks, more=True)
         if header != last or change.first < last.first + len(last.blocks) // DIGEST:
-            raise Refused(f"entry {last.path[:200]!r} does not go on as it began")
+            raise Refused(f"entry {last.path[:200]!r} has parts that do not fit together")
         file.blocks(change.first, change.blocks)
         self._file = file, replace(change, more=True)
         if not change.more:

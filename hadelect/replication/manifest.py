@@ -134,7 +134,7 @@ def _entry_error(change: EntryChange, roots: int) -> str:
         if not change.path:
             return "a root is a file or a directory, never a symbolic link"
         if not 0 < len(change.target) <= MAX_TARGET or b"\0" in change.target:
-            return "its target is none"
+            return "its target is invalid"
     elif change.target:
         return "only a symbolic link has a target"
     if not 0 <= change.mode <= 0o7777:
@@ -142,7 +142,7 @@ def _entry_error(change: EntryChange, roots: int) -> str:
     if not (0 <= change.uid <= MAX_ID and 0 <= change.gid <= MAX_ID):
         return f"owner {change.uid}:{change.gid}"
     if not -(1 << 63) <= change.mtime_ns < 1 << 63:
-        return "its time of modification is none"
+        return "its modification time is out of range"
     return _blocks_error(change)
 
 
@@ -153,7 +153,7 @@ def _path_error(path: bytes) -> str:
         return f"a path of {len(path)} bytes, {MAX_PATH} are allowed"
     for component in path.split(b"/"):
         if component in {b"", b".", b".."} or b"\0" in component or len(component) > MAX_NAME:
-            return f"{component[:80]!r} is no name"
+            return f"{component[:80]!r} is not a valid name"
     return ""
 
 

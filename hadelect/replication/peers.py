@@ -131,7 +131,7 @@ class LocalMember:
             )
         if not secrets.compare_digest(asker.seal, self.seal.of_asker(name, self.life)):
             raise HandshakeRefused(
-                f"{name} has another key, or asks what it asked an earlier daemon here"
+                f"{name} has another key, or its request was meant for an earlier daemon here"
             )
         return name
 
@@ -287,7 +287,7 @@ class PeerStream:
                 raise ProtocolError(f"{opened.sender} speaks on the stream of {self._peer}")
             if not self._sealer.sealed(opened, self._transcript, number):
                 raise ProtocolError(
-                    f"a word of {self._peer} has a wrong seal: altered or replayed; or it is of"
+                    f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
                     " before the first release: then install the same release on both"
                 )
             number += 1
@@ -515,7 +515,7 @@ class Peers:
         """The Watch call; its messages are bytes."""
         address = transport.caller(context)
         if not address or self._closing:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "not here, not now")
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "not accepting peers")
             return
         link: Link | None = None
         try:

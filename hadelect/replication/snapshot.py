@@ -339,7 +339,7 @@ class Snapshot:
         """A message if a root of the held version is missing, else ""."""
         for index, tree in enumerate(self.trees):
             if self.draft.rows.at(self.held, index, b"") and tree.stat(b"") is None:
-                return f"{self.parts.roots[index].path} is not there, and it was once"
+                return f"{self.parts.roots[index].path} is not there any more"
         return ""
 
     def emptied(self) -> bool:
@@ -353,9 +353,9 @@ class Snapshot:
         """Raises EmptyStateError."""
         why = self.missing_root()
         if not why and self.emptied():
-            why = "the files of STATE_FILE are all empty, and they were not once"
+            why = "the files of STATE_FILE are all empty, but had content before"
         if why:
-            raise EmptyStateError(f"{why}: nothing is taken of it")
+            raise EmptyStateError(f"{why}: no version is taken")
 
     def warnings(self) -> tuple[str, ...]:
         return tuple(

@@ -277,7 +277,7 @@ class StateService(StateServicer):
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         because = reason(request.reason, request.operator)
-        self._log(f"the line kept aside as {printable(request.aside)} is deleted: {because}")
+        self._log(f"the copy kept aside as {printable(request.aside)} is deleted: {because}")
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
 
@@ -300,5 +300,5 @@ def reason(said: str, operator: str) -> str:
 
 async def _require_socket(context: Any) -> None:
     if not str(context.peer()).startswith("unix:"):
-        why = "orders are taken on the Unix socket only (HAD_STATE_DIR/replication.sock)"
+        why = "commands are accepted on the Unix socket only (HAD_STATE_DIR/replication.sock)"
         await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)

@@ -329,9 +329,7 @@ class Store:
             if hidden := [
                 root.path.parent for root in self._parts.roots if root.parent_was_replaced()
             ]:
-                raise ParentReplacedError(
-                    f"{hidden[0]} is not what it was: was something mounted there?"
-                )
+                raise ParentReplacedError(f"{hidden[0]} was replaced: was something mounted there?")
         if shadow and self._catch_up is not None:
             self._catch_up.close()
             self._catch_up = None

@@ -164,7 +164,7 @@ def take_greeting(said: bytes) -> Greeting:
     """Raises ProtocolError."""
     spoken = parsed(pb.Spoken, said)
     if spoken.WhichOneof("words") != "greeting":
-        raise ProtocolError("the first word is not a greeting")
+        raise ProtocolError("the first message is not a greeting")
     greeting = spoken.greeting
     if len(greeting.life) != NONCE or len(greeting.nonce) != NONCE:
         raise ProtocolError(f"life and nonce are {NONCE} bytes each")
@@ -357,12 +357,12 @@ def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]
     try:
         frame = zstandard.get_frame_parameters(part.packed)
         if frame.content_size != total:
-            raise Refused("what is packed is not as long as it is said to be")
+            raise Refused("the packed data does not have the stated length")
         whole = zstandard.ZstdDecompressor().decompress(part.packed, max_output_size=total)
     except zstandard.ZstdError as error:
-        raise Refused(f"what is packed cannot be unpacked: {error}") from None
+        raise Refused(f"the packed data cannot be unpacked: {error}") from None
     if len(whole) != total:
-        raise Refused("what is packed is not as long as it is said to be")
+        raise Refused("the packed data does not have the stated length")
     at = 0
     for size in part.sizes:
         yield whole[at : at + size]

@@ -324,7 +324,7 @@ def report_conflicting_state(state: State, name: Name, before: Advert | None) ->
 
 def on_accept(state: State, said: Accept) -> Decision:
     if state.runs:
-        words = "a consent is for a start, and a controllee runs here"
+        words = "consent applies only to a start, but a controllee runs here"
         hint = f": {had_requests.how_to_recover(state)}" if state.live.missing else ""
         return Decision(state, (Answer(said.id, ok=False, text=words + hint),))
     old = state.consent
@@ -362,7 +362,7 @@ def restore_refusal(rules: ReplicationRules, state: State) -> str:
         return f"the newest state, {state.known}, is not here yet: wait until it is"
     if not state.author:
         wrote = lines.leader_of(rules, newest.term)
-        return f"the newest state, {newest}, is of {wrote}: restore it there"
+        return f"the newest state, {newest}, was written by {wrote}: restore it there"
     return ""
 
 
@@ -471,8 +471,8 @@ def warn_of_lost_state(state: State, line: Line) -> tuple[Emit, ...]:
     if not state.live.missing or state.emptied:
         return ()
     words = (
-        f"the state was gone, and is what was written since: {line.version};"
-        f" `hadelect state restore {state.version}` brings back what was before"
+        f"the state was deleted, and only later writes are in {line.version};"
+        f" `hadelect state restore {state.version}` brings back the earlier state"
     )
     return (Emit(Matter.LOSS, words, line.version, warning=True),)
 
@@ -558,7 +558,7 @@ def on_incomplete_state(state: State, line: Line) -> State:
 
 
 VERBS: dict[type[Work], str] = {
-    Look: "a look at the state files",
+    Look: "a check of the state files",
     Mark: "the first version of this leadership",
     Snapshot: "a snapshot of the state files",
     Install: "the installation of a version",

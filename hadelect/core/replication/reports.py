@@ -147,7 +147,7 @@ def way_out(state: State) -> str:
     """The remedy, if there is no leader that could update our copy."""
     if state.led:
         return ""
-    return f"; bring back who had the newest, or give it up: {ACCEPT} --accept-loss --reason WHY`"
+    return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
 
 
 def has_heard_enough(rules: ReplicationRules, state: State) -> bool:
