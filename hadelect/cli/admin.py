@@ -17,7 +17,7 @@ from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.client import Answers, ask, boottime, entry_of, send_here
+from hadelect.cli.client import Answers, ask, boottime, entry_of, merge_answers, send_here
 from hadelect.cli.options import (
     UNITS,
     Command,
@@ -27,7 +27,6 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, print_line
-from hadelect.cli.pool_status import RUNNING, leaders, merge_answers
 from hadelect.cli.targets import loaded, pool_of
 from hadelect.config.load import load_control_socket
 from hadelect.config.model import PoolView
@@ -44,6 +43,7 @@ from hadelect.pb.control_pb2 import (
     RetryRequest,
 )
 from hadelect.pb.replication_pb2 import OrderReply
+from hadelect.runtime.health import RUNNING, leaders
 
 RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.

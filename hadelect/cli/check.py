@@ -12,8 +12,7 @@ from pathlib import Path
 
 import click
 
-from hadelect.cli.lazy_group import LazyGroup
-from hadelect.cli.options import ConfigSource, config_options, format_option
+from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format_option
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.config import checks, commands
 from hadelect.config.errors import ConfigError, in_full

@@ -27,8 +27,10 @@ from hadelect.cli.targets import check_socket, meant, on_this_machine, require_m
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
-from hadelect.pb.control_pb2 import StatusReply, StatusRequest
+from hadelect.core.text import stranger
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.runtime.health import LEADER, UNREACHABLE
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
@@ -175,6 +177,116 @@ async def _fetch_status(
         return NoAnswer(member, f"no answer by HTTP: {printable(str(error))}")
     is_ours = reply.answered_by in names if names else bool(reply.answered_by)
     return reply if is_ours else NoAnswer(member, "no member of this pool answers there by HTTP")
+
+
+# --- One view of several answers ---
+#
+# Law: no row is changed to agree with another: if two members say that they lead, the view has two
+#      leaders.
+
+
+def merge_answers(answers: Answers) -> StatusReply:
+    """One view: each member's own row about itself, or what others know if it did not answer.
+
+    The local member's answer is its view unchanged. Without any answer all rows are UNREACHABLE.
+    """
+    if answers.local:
+        return answers.replies[0]
+    by_name = {reply.answered_by: reply for reply in answers.replies}
+    rows = [
+        _own_row(by_name[name]) if name in by_name else _row_by_others(name, answers)
+        for name in _names(answers)
+    ]
+    return _compose(answers, rows)
+
+
+def _names(answers: Answers) -> list[str]:
+    """In the order of the agreed list, before there is one in that of HAD_LIST; then those that are
+    only in some member's list in force.
+    """
+    listed = [entry.name for entry in answers.pool.members + answers.pool.witnesses]
+    agreed = [reply.agreed for reply in answers.replies if reply.HasField("agreed")]
+    if agreed:
+        newest = max(agreed, key=lambda one: (one.term, one.number)).now
+        listed = [*newest.members, *newest.witnesses]
+    others = (row.member for reply in answers.replies for row in reply.members)
+    return list(dict.fromkeys([*listed, *others]))
+
+
+def _own_row(reply: StatusReply) -> MemberStatus:
+    for row in reply.members:
+        if row.member == reply.answered_by:
+            return row
+    return MemberStatus(member=reply.answered_by, role=UNREACHABLE)  # The answer is nonsense.
+
+
+def _row_by_others(name: str, answers: Answers) -> MemberStatus:
+    """The newest that others know of a member that did not answer us."""
+    rows = [row for reply in answers.replies for row in reply.members if row.member == name]
+    rows.sort(key=lambda row: (not row.reachable, _silence(row)))
+    newest = rows[0] if rows else _unknown(name, answers)
+    if newest.reachable and newest.HasField("last_heard_seconds"):
+        return newest
+    row = MemberStatus()
+    row.CopyFrom(newest)
+    row.role, row.reachable = UNREACHABLE, False
+    return row
+
+
+def _silence(row: MemberStatus) -> float:
+    return row.last_heard_seconds if row.HasField("last_heard_seconds") else float("inf")
+
+
+def _unknown(name: str, answers: Answers) -> MemberStatus:
+    """A row from HAD_LIST alone; priorities are counted as HTCondor does."""
+    members = [entry.name for entry in answers.pool.members]
+    if name not in members:
+        return MemberStatus(member=name, witness=True)
+    return MemberStatus(member=name, priority=len(members) - 1 - members.index(name))
+
+
+def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
+    newest = max((row for row in rows if row.role == LEADER), key=lambda r: r.term, default=None)
+    # The leader knows most; without it, take the most senior member that answered.
+    order = [newest.member] if newest else []
+    order += [row.member for row in rows]
+    replies = sorted(
+        answers.replies, key=lambda reply: [*order, reply.answered_by].index(reply.answered_by)
+    )
+    view = StatusReply(pool=answers.pool.pool, members=rows)
+    if replies:
+        chosen = replies[0]
+        view.pool, view.answered_by = chosen.pool, chosen.answered_by
+        view.arbitration, view.promise = chosen.arbitration, chosen.promise
+    if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):
+        view.paused.CopyFrom(held)
+    view.leader = newest.member if newest else ""
+    view.term = newest.term if newest else max((row.term for row in rows), default=0)
+    view.warnings.extend(_warnings(answers, replies, rows))
+    return view
+
+
+def _warnings(
+    answers: Answers, order: list[StatusReply], rows: list[MemberStatus]
+) -> Iterable[str]:
+    sources: dict[str, list[str]] = {}
+    listed = {row.member for row in rows}
+    strangers = [reply.answered_by for reply in order if reply.answered_by not in listed]
+    order = [reply for reply in order if reply.answered_by in listed]
+    for reply in order:
+        for text in reply.warnings:
+            sources.setdefault(text, []).append(reply.answered_by)
+    warnings = [  # "here" in a warning is one machine: name it unless all members say the same.
+        text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
+        for text, members in sources.items()
+    ]
+    reached = {row.member for row in rows if row.reachable}
+    missing = [
+        f"{one.member} did not answer here ({one.why})"
+        + ("; the others reach it, this is what they say of it" if one.member in reached else "")
+        for one in answers.missing
+    ]
+    return dict.fromkeys([*map(stranger, strangers), *warnings, *missing])
 
 
 # --- Follow the status ---

@@ -5,6 +5,7 @@ the process that keeps "never two" is the standard library and nothing else.
 """
 
 import os
+import shlex
 import signal
 import sys
 from dataclasses import replace
@@ -13,7 +14,7 @@ from typing import NoReturn
 import click
 
 from hadelect.cli.options import Command, ConfigSource, config_options
-from hadelect.cli.output import Exit, Failure
+from hadelect.cli.output import Exit, Failure, print_line
 
 
 def daemon_options(command: Command) -> Command:
@@ -53,11 +54,9 @@ def had(
     source = replace(source, member=member)
     arguments = _arguments(port, source)
     if reset_membership:
-        from hadelect.cli import reset_membership as command  # noqa: PLC0415 - it reads the file
-
-        command.reset(source, port)
+        reset(source, port)
         if not os.environ.get("NOTIFY_SOCKET"):
-            command.print_next_steps(arguments)
+            print_next_steps(arguments)
             return
     # As PID 1 of a container, it would lose signals that it does not handle yet: the supervisor
     # unblocks them.
@@ -95,3 +94,49 @@ def become(module: str, *arguments: str) -> NoReturn:
         raise Failure(
             f"cannot start {sys.executable}: {error.strerror}; reinstall hadelect", Exit.INTERNAL
         ) from error
+
+
+# --- hadelect had --reset-membership ---
+#
+# Law: this process does it once, while no HAD runs on the state directory. The daemon does not know
+# the option: when it is started again after a crash, it keeps the list that it had.
+
+
+def reset(source: ConfigSource, port: int | None) -> None:
+    """Raises Failure: 78 if somebody must correct something first, 75 if it may succeed later."""
+    from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
+    from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
+    from hadelect.runtime import membership  # noqa: PLC0415 - no start needs it
+    from hadelect.runtime.store import StoreError  # noqa: PLC0415 - no start needs it
+
+    try:
+        config = load(source.path, source.settings, port=port, member=source.member)
+        before, now, warnings = membership.reset(config)
+    except ConfigError as error:
+        code = Exit.TEMPORARY if error.passing else Exit.CONFIG
+        raise Failure("\n".join(error.lines), code) from error
+    except StoreError as error:
+        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - with gRPC
+
+        raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error
+    for warning in warnings:
+        print_line(f"warning: {warning}")
+    old, new = (" ".join((*one.members, *one.witnesses)) for one in (before, now))
+    if before == now:
+        print_line(f"{config.me.name}: the voters' list in force is {new} already")
+    else:
+        said = f"the voters' list in force is now {new}, before {old}"
+        print_line(f"{config.me.name}: {said}")
+
+
+def print_next_steps(arguments: tuple[str, ...]) -> None:
+    """`arguments`: those that this `hadelect had` was given."""
+    from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
+
+    start = shlex.join(("hadelect", "had", *arguments))
+    if SYSTEMD_RUNS.is_dir():
+        start = "systemctl start hadelect-had"
+    print_line(
+        "next: hadelect had --reset-membership on every other member that is stopped; when all have"
+        f" this list, on each: {start}"
+    )

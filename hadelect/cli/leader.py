@@ -65,19 +65,20 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     """The name that the members say; or the exit code, and why there is none to name."""
     import asyncio  # noqa: PLC0415 - the law
 
-    from hadelect.cli import client, pool_status  # noqa: PLC0415 - the law
+    from hadelect.cli import client  # noqa: PLC0415 - the law
+    from hadelect.runtime import health  # noqa: PLC0415 - the law
 
     until = client.boottime() + wait
     while True:
         answers = asyncio.run(client.ask(pool))
-        view = pool_status.merge_answers(answers)
-        found = pool_status.leaders(view)
+        view = client.merge_answers(answers)
+        found = health.leaders(view)
         if len(found) == 1:
             return found[0].member, Exit.OK, ""
         if client.boottime() + RETRY_SECONDS > until:
             break
         time.sleep(RETRY_SECONDS)
-    line = pool_status.judge_pool(view).line
+    line = health.judge_pool(view).line
     if not answers.replies:
         return "", Exit.NO_ANSWER, line
     return "", Exit.NONE, f"{line}; `hadelect status` says what to do"

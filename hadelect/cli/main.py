@@ -12,7 +12,7 @@ from typing import NoReturn
 import click
 
 from hadelect import __version__
-from hadelect.cli.lazy_group import LazyGroup
+from hadelect.cli.options import LazyGroup
 from hadelect.cli.output import Exit, close_stdout, print_line
 
 # Name -> (module, attribute, what `hadelect --help` says).
@@ -21,7 +21,7 @@ COMMANDS = {
     "replication": ("hadelect.cli.had", "replication", "Run its replication daemon."),
     "status": ("hadelect.cli.status", "status", "Show the pool: who leads, who could."),
     "leader": ("hadelect.cli.leader", "leader", "Print the leader's HAD_LIST entry."),
-    "explain": ("hadelect.cli.explain", "explain", "Say why a member is or is not leader."),
+    "explain": ("hadelect.cli.status", "explain", "Say why a member is or is not leader."),
     "history": ("hadelect.cli.history", "history", "Show what changed, when and why."),
     "replay": ("hadelect.cli.replay", "replay", "Replay what a flight recorder kept."),
     "handover": ("hadelect.cli.admin", "handover", "Move the leadership, planned, no overlap."),

@@ -16,24 +16,32 @@ from itertools import chain
 
 import click
 
-from hadelect.cli.client import Answers, ask_all
+from hadelect.cli.client import Answers, ask_all, merge_answers
 from hadelect.cli.history import HistoryUnreadable, RemoteHistory
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import Exit, Failure, end_as_plugin, print_line
-from hadelect.cli.pool_status import RUNNING, merge_answers
 from hadelect.cli.targets import loaded, pool_of
 from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.announce import Announcement, NotSent, announce
-from hadelect.monitor.events import Event, Source, event_of
-from hadelect.monitor.failures import CLOCKS_APART, Limits, Present, What, find
+from hadelect.monitor.failures import (
+    CLOCKS_APART,
+    Event,
+    Limits,
+    Present,
+    Source,
+    What,
+    event_of,
+    find,
+)
 from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.errors import NewerError
 from hadelect.runtime.clock import stamp
+from hadelect.runtime.health import RUNNING
 from hadelect.runtime.history import Excerpt, entry_of
 from hadelect.runtime.status import stamp_of
 

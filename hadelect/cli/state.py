@@ -27,7 +27,7 @@ from hadelect.cli.admin import operator, order
 from hadelect.cli.client import call, channel_here
 from hadelect.cli.options import ConfigSource, config_options, format_option, reason_option
 from hadelect.cli.output import Exit, Failure, age
-from hadelect.cli.table import Text, console, table_of
+from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import check_socket, pool_of
 from hadelect.config.errors import printable
 from hadelect.pb import replication_pb2 as pb

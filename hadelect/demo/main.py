@@ -17,17 +17,17 @@ import click
 from rich.console import Console
 from rich.live import Live
 
-from hadelect.cli.client import ask_all
+from hadelect.cli.client import ask_all, merge_answers
 from hadelect.cli.options import ConfigSource, Setting, format_option
 from hadelect.cli.output import Exit, Failure
-from hadelect.cli.pool_status import judge_pool, merge_answers
-from hadelect.cli.table import Text, console, pool_table
+from hadelect.cli.status import Text, console, pool_table
 from hadelect.cli.targets import loaded, pool_of
 from hadelect.config.load import load_timing
 from hadelect.config.model import PoolView
 from hadelect.demo.journal import Gap, Run, judge, recent
 from hadelect.demo.pool import DemoPool
 from hadelect.demo.report import Blow, Failover, Summary, released_by, take_over
+from hadelect.runtime.health import Verdict, judge_pool
 
 START_SECONDS = 20.0  # Until a member leads, on the slowest machine.
 TAKE_OVER_SECONDS = 10.0  # Ten leases: no member will take over later.
@@ -192,7 +192,7 @@ class Demonstration:
     async def _wait_for_all(self) -> None:
         """Wait until all members are back: hits on a broken pool would show nothing."""
         deadline = time.monotonic() + RECOVERY_SECONDS
-        while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Exit.OK:
+        while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Verdict.OK:
             if time.monotonic() > deadline:
                 faults = "; ".join(health.faults) or health.line
                 self.log(f"not all members are back: {faults}", "yellow")

@@ -20,8 +20,7 @@ from typing import Any
 import msgspec
 
 from hadelect.core.frozen import dataclass, replace
-from hadelect.monitor.events import Event
-from hadelect.monitor.failures import Failure, What
+from hadelect.monitor.failures import Event, Failure, What
 from hadelect.replication.errors import check_format
 from hadelect.replication.json_files import write
 

@@ -50,8 +50,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from hadelect.runtime.encoding import hold
-
-UNREACHABLE = "UNREACHABLE"
+from hadelect.runtime.health import UNREACHABLE
 
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
 

@@ -7,8 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from hadelect.core.effects import Emit
-from hadelect.monitor.events import Event, Source, event_of
-from hadelect.monitor.failures import Failure, Limits, Present, find
+from hadelect.monitor.failures import Event, Failure, Limits, Present, Source, event_of, find
 from hadelect.runtime.clock import stamp
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks

@@ -4,7 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.cli.check_htcondor import Findings, Machine, admits, host_of, judge, parse_machines
+from hadelect.cli.check_pool import (
+    Findings,
+    Machine,
+    admits,
+    host_of,
+    judge_machines,
+    parse_machines,
+)
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 
@@ -48,7 +55,7 @@ def found(**machines: dict[str, str] | None) -> Findings:
         Machine(f"{name}.example.org", f"10.0.0.{name[-1]}", values)
         for name, values in machines.items()
     ]
-    return judge(["cm1", "cm2"], made, KNOWN)
+    return judge_machines(["cm1", "cm2"], made, KNOWN)
 
 
 def test_all_well() -> None:

@@ -11,8 +11,7 @@ import pytest
 from hadelect.cli import monitor
 from hadelect.core.frozen import replace
 from hadelect.monitor import announce, memory
-from hadelect.monitor.events import Event, Kind
-from hadelect.monitor.failures import CRITICAL, Failure, What
+from hadelect.monitor.failures import CRITICAL, Event, Failure, Kind, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.runtime.clock import stamp

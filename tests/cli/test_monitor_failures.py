@@ -11,8 +11,18 @@ from hypothesis import strategies as st
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.monitor import memory
-from hadelect.monitor.events import Event, Kind, Source, event_of
-from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
+from hadelect.monitor.failures import (
+    CLOCKS_APART,
+    Event,
+    Failure,
+    Kind,
+    Limits,
+    Present,
+    Source,
+    What,
+    event_of,
+    find,
+)
 from tests.cli.monitored_days import lived
 
 RELEASED = Path(__file__).parents[1] / "formats/history-1"

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from hadelect.cli.client import Answers, NoAnswer
-from hadelect.cli.pool_status import leaders, merge_answers
+from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import Agreement, MemberStatus, PoolProposal, StatusReply
+from hadelect.runtime.health import leaders
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"

@@ -4,9 +4,9 @@ import pytest
 from rich.console import Console
 
 from hadelect.cli.output import age
-from hadelect.cli.pool_status import judge_pool
-from hadelect.cli.table import pool_table
+from hadelect.cli.status import pool_table
 from hadelect.pb.control_pb2 import ReplicaStatus, StatusReply
+from hadelect.runtime.health import judge_pool
 from tests.cli.stand_in_members import leading, row, view
 
 CLUSTER = [f"cm{i}.cluster.example.org:51450" for i in (1, 2, 3)]

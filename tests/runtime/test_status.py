@@ -2,7 +2,6 @@
 
 import pytest
 
-from hadelect.cli.pool_status import judge_pool
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Controllee, PeerState
@@ -20,6 +19,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
+from hadelect.runtime.health import judge_pool
 from hadelect.runtime.status import Facts, line_of, page, status_dict, status_of
 
 A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))

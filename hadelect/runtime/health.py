@@ -1,0 +1,144 @@
+"""Is the pool well, and if not, what is to be done? For `status`, `check pool` and the text page.
+
+Law: pure functions of one status: nothing here asks, waits or prints.
+"""
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from hadelect.core.vocabulary import Arbitration
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply
+
+UNREACHABLE = "UNREACHABLE"
+LEADER = "LEADER"
+RUNNING = "running"
+BRING_BACK = (
+    "start the members that are off, or repair their network; if most are gone for good:"
+    " `hadelect member force --reason …`"
+)
+
+
+class Verdict(IntEnum):
+    """The exit code of `hadelect status`."""
+
+    OK = 0
+    DEGRADED = 1
+    NO_LEADER = 2  # Or more than one.
+    NO_ANSWER = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    code: Verdict
+    line: str  # Leader and term, or what is wrong with them.
+    faults: tuple[str, ...]  # Why it is degraded; empty when all is well.
+
+
+def judge_pool(view: StatusReply) -> Health:
+    """0 one leader with a running controllee, 1 degraded, 2 no leader or several, 3 no answer."""
+    found = leaders(view)
+    if not view.answered_by:
+        line = f"NOBODY ANSWERED: none of {len(view.members)} members"
+        return Health(Verdict.NO_ANSWER, line, ())
+    if not found:
+        reached = sum(row.reachable for row in view.members)
+        line = f"NO LEADER: {reached} of {len(view.members)} members are reachable"
+        remedy = []
+        if needed := _needed_for_majority(view):
+            line += f", and {needed} must be"
+            remedy = [BRING_BACK]
+        elif reached and not any(map(_could_lead, view.members)):
+            line += ", and none of them may lead"
+        return Health(Verdict.NO_LEADER, line, (*remedy, *_faults(view, None)))
+    if len(found) > 1:
+        named = " and ".join(f"{row.member} (term {row.term})" for row in found)
+        line = f"{len(found)} LEADERS: {named}"
+        return Health(Verdict.NO_LEADER, line, tuple(_faults(view, None)))
+    leader = found[0]
+    faults = tuple(_faults(view, leader))
+    line = f"{leader.member} leads in term {leader.term}, {_controllee_text(leader)}"
+    return Health(Verdict.DEGRADED if faults else Verdict.OK, line, faults)
+
+
+def leaders(view: StatusReply) -> list[MemberStatus]:
+    """Every reachable member that leads, or that the answering member follows as its leader."""
+    return [
+        row
+        for row in view.members
+        if row.reachable and (row.role == LEADER or row.member == view.leader)
+    ]
+
+
+def _needed_for_majority(view: StatusReply) -> int:
+    """How many must be reachable before anybody may lead; 0 = enough are."""
+    needed = len(view.members) // 2 + 1
+    few = sum(row.reachable for row in view.members) < needed
+    return needed if few and view.arbitration == Arbitration.MAJORITY.value else 0
+
+
+def _could_lead(row: MemberStatus) -> bool:
+    return row.reachable and row.fit and not row.drained and not row.witness
+
+
+def _controllee_text(leader: MemberStatus) -> str:
+    name = leader.controllee.name or "the controllee"
+    return f"{name} {leader.controllee.state or 'not known'}"
+
+
+def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
+    """All that is wrong with this pool, the worst first."""
+    faults = []
+    if leader is not None and leader.controllee.state != RUNNING:
+        idle = view.paused.untouched and leader.controllee.state == "stopped"
+        hint = " (`hadelect restart` starts it)" if idle else ""
+        faults.append(_controllee_text(leader) + hint)
+    if paused := view.HasField("paused"):
+        faults.append("nobody takes over")
+    if leader is not None and leader.replica.problem:  # A warning says which problem.
+        faults.append(f"the state of {leader.member} goes nowhere")
+    faults += _broken_links(view)
+    for row in view.members:
+        fault = _fault(row, leader)
+        if fault and not (paused and row.reachable and not row.fit):
+            faults.append(fault)
+    return faults
+
+
+def _broken_links(view: StatusReply) -> list[str]:
+    """Pairs of members that cannot copy the state to each other; a warning says why."""
+    there = [row.member for row in view.members if row.reachable]
+    pairs = [
+        sorted((row.member, other), key=there.index)
+        for row in view.members
+        for other in row.replica.unreachable
+        if row.member in there and other in there
+    ]
+    return list(dict.fromkeys(f"no state goes between {one} and {other}" for one, other in pairs))
+
+
+def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
+    """Why this member could not take over or does not help; empty if it does."""
+    name = row.member
+    if not row.reachable:
+        return f"{name} is unreachable"
+    if row.role == "PRE":
+        return f"{name} does not take part yet (PRE)" + _reason(row)
+    unfit = not row.fit and not row.witness
+    if row.drained and not row.witness:
+        why = f": {row.drained_because}" if row.drained_because else ""
+        also = f"; it is not fit{_reason(row)}" if unfit else ""
+        return f"{name} is drained{why}; `hadelect undrain {name}` ends this{also}"
+    if unfit:
+        return f"{name} is not fit" + _reason(row)
+    if row.unready_because:
+        return f"{name} is not ready yet: {row.unready_because}"
+    if row.mute:  # To stop another member now may cost the leader its majority.
+        return f"{name} is mute: its vote does not count yet"
+    follows_other = leader is not None and row.leader != leader.member
+    if follows_other and row.member != (leader.member if leader else ""):
+        return f"{name} follows {row.leader or 'nobody'}"
+    return ""
+
+
+def _reason(row: MemberStatus) -> str:
+    return f": {row.unfit_because}" if row.unfit_because else ""
