@@ -8,6 +8,7 @@ import os
 import shutil
 import time
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -75,7 +76,7 @@ def check() -> None:
 @click.option("-p", "--port", type=click.IntRange(1, 65535), help="Port of this member.")
 @click.option("--member", metavar="ENTRY", help="The entry of HAD_LIST that this member is.")
 @format_option
-@config_options
+@partial(config_options, any_setting=True)
 def config_command(source: ConfigSource, port: int | None, member: str | None, form: str) -> None:
     """Check the configuration of this member: every error, which promise holds, and for how long.
 

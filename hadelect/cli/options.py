@@ -44,8 +44,11 @@ class ConfigSource:
         return config + settings + (("--member", self.member) if self.member else ())
 
 
-def config_options(command: Command) -> Command:
-    """--config and --set, on every command: it gets both as one argument, `source`."""
+def config_options(command: Command, *, any_setting: bool = False) -> Command:
+    """--config and --set, on every command: it gets both as one argument, `source`.
+
+    `any_setting`: a --set without = is no usage error; the configuration's parser reports it.
+    """
 
     @click.option(
         "--config",
@@ -56,7 +59,8 @@ def config_options(command: Command) -> Command:
         "--set",
         "settings",
         multiple=True,
-        type=Setting(),
+        type=str if any_setting else Setting(),
+        metavar=Setting.name,
         help="One variable, stronger than file and environment; may be repeated.",
     )
     @functools.wraps(command)

@@ -33,6 +33,7 @@ def run(*arguments: str) -> tuple[int, str]:
     [
         ([], 0, "OK: 127.0.0.1:5001 of pool hadelect, mode none, 3 members; survives 2 failures"),
         (["--set", "HAD_LEASE_DURATON=3"], 1, "WARNING: 1 warning; 127.0.0.1:5001 of pool"),
+        (["--set", "FOO"], 2, "CRITICAL: 1 error; hadelect"),
         (["--set", "NEGOTIATOR=/no", "--set", "HAD_POOL=$(X"], 2, "CRITICAL: 2 errors; hadelect"),
     ],
 )
