@@ -3,8 +3,8 @@
 Law 1: all members are asked at once, each for itself; the answer comes within two seconds. Where
        HTCondor's tools are installed, its machines are asked meanwhile, for at most `--within`.
 Law 2: the first line and the exit code follow the convention of monitoring plug-ins: 0 ok,
-       1 warning, 2 critical (no answer, no leader, two of them, two contents of one version of
-       the state), 3 unknown (the configuration is faulty).
+       1 warning, 2 critical (no answer, no leader, two of them, no scheduler, two contents of one
+       version of the state), 3 unknown (the configuration is faulty).
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from hadelect.config.model import PoolView
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
-from hadelect.runtime.health import Verdict, judge_pool
+from hadelect.runtime.health import Verdict, judge_pool, leaders
 
 NOTABLE_LAG = 1.0  # Seconds that a copy is behind.
 
@@ -78,7 +78,8 @@ def pool_command(source: ConfigSource, form: str, within: float) -> None:
     HTCondor is installed, also whether each of its machines is configured for all central managers.
 
     Exit code: 0 if all is well, 1 after warnings, 2 if nobody answers, no member leads or more than
-    one, or if two hold different contents of one version, 3 if the configuration is faulty.
+    one, the scheduler is stopped (in a pause, too), or two hold different contents of one version,
+    3 if the configuration is faulty.
     """
     try:
         report = asyncio.run(_check(pool_of(source), within))
@@ -101,7 +102,8 @@ def report_of(
 ) -> PoolReport:
     health = judge_pool(view)
     rows = [row for row in view.members if row.reachable and not row.witness]
-    critical = [health.line] if health.code == Verdict.NO_LEADER else []
+    stopped = any(row.controllee.state == "stopped" for row in leaders(view))
+    critical = [health.line] if health.code == Verdict.NO_LEADER or stopped else []
     critical += [*conflicts(rows), *htcondor.critical]
     warnings = [*health.faults, *view.warnings, *versions(rows)]
     warnings += missing_copies(rows) if replicates else ()

@@ -1,6 +1,6 @@
 """`hadelect check pool` against real servers: what is wrong with a running pool, in one answer."""
 
-from hadelect.pb.control_pb2 import ReplicaStatus
+from hadelect.pb.control_pb2 import Hold, ReplicaStatus
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import Pool, healthy, leading, row, view
 
@@ -120,3 +120,14 @@ def test_a_witness_and_a_pool_without_replication(pool: Pool, hadelect: Terminal
         pool.remote(place, view(name, rows))
     answer = hadelect("check pool")
     assert answer.out == f"OK: {pool.names[0]} leads in term 7, NEGOTIATOR running\n"
+
+
+def test_no_scheduler_is_critical_in_a_pause(pool: Pool, hadelect: Terminal) -> None:
+    """No job starts, whoever has stopped it."""
+    one, two, three = pool.names
+    rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
+    pool.remote(0, view(one, rows, paused=Hold(holder=one, untouched=True)))
+    answer = hadelect("check pool")
+    assert answer.code == 2
+    assert answer.out.startswith(f"CRITICAL: {one} leads in term 7, NEGOTIATOR stopped")
+    assert "`hadelect restart` starts it" in answer.out
