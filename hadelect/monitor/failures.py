@@ -30,7 +30,8 @@ from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 #        it was ahead when its history was read.
 
 Facts = Mapping[str, str | None]
-LONGEST_TEXT = 200
+LONGEST_TEXT = 4000  # Only against a faulty member: a reason with a program's output is shorter.
+LONGEST_NAME = 255
 RIVAL = re.compile(r"(?P<other>\S+) leads")
 
 
@@ -132,7 +133,7 @@ def event_of(entry: Mapping[str, Any], source: Source) -> Event | None:
         term=max(0, min(entry["term"], MAX_TERM)),
         text=because[:LONGEST_TEXT],
         cause=cause if isinstance(cause, str) else "",
-        other=(facts.get("other") or "")[:LONGEST_TEXT],
+        other=(facts.get("other") or "")[:LONGEST_NAME],
         doubt=source.doubt,
     )
 

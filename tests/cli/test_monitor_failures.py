@@ -135,6 +135,16 @@ def test_texts_of_every_release(because: str, kind: Kind | None) -> None:
     assert (event.kind if event else None) is kind
 
 
+def test_a_long_reason_stays_whole() -> None:
+    """A program says at the end of its output what is wrong."""
+    because = f"HAD_PRE_START failed: exit code 1: {'word ' * 400}no such device"
+    entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
+    event = event_of(entry, Source("cm1:1", now=2e9))
+    assert event is not None
+    present = Present(event.at, frozenset({"cm1:1"}), {"cm1:1": 0.0}, {}, {}, {})
+    assert [one.text for one in find([event], present, LIMITS)] == [f"cm1:1: {because}"]
+
+
 # --- Any events ---
 
 NAMES = st.sampled_from(["cm1", "cm2", "cm3"])
