@@ -28,7 +28,17 @@ from hadelect.core.queries import (
     turn_of,
 )
 from hadelect.core.state import LONG_AGO, Candidacy, LeaderState, PeerView, Phase, State
-from hadelect.core.text import CAUSES, REFUSALS, Reason, Topic, because, hindrance, reason, refused
+from hadelect.core.text import (
+    CAUSES,
+    REFUSALS,
+    Reason,
+    Topic,
+    because,
+    hindrance,
+    reason,
+    refused,
+    stranger,
+)
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     CommandKind,
@@ -92,6 +102,8 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     if state.leading is not None:
         yield from leader_lines(rules, state, state.leading, now)
         yield from successor_lines(rules, state, now)
+    elif rules.me not in rules.voters:  # Nothing else matters before it is added.
+        yield hindrance(Topic.UNFIT, because=stranger(rules.me))
     elif rules.witness:
         yield hindrance(Topic.WITNESS)
     else:
@@ -183,7 +195,7 @@ def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
         yield hindrance(Topic.NO_SUCCESSOR)
     else:
         yield reason(Topic.SUCCESSOR, successor=successor)
-    if short:
+    if short and rules.hold is None:  # In a hold, more voters would not help.
         yield hindrance(
             Topic.SURVIVORS_MISSING,
             count=up,

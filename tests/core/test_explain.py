@@ -24,11 +24,12 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.queries import failures_left
-from hadelect.core.text import CAUSES, REASONS, REFUSALS, Reason, Topic, explained
+from hadelect.core.text import CAUSES, REASONS, REFUSALS, Reason, Topic, explained, stranger
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,
     ControlleeState,
+    Hold,
     Millis,
     Name,
     Role,
@@ -431,3 +432,21 @@ def test_how_many_more_failures_the_pool_survives() -> None:
     assert failures_left(member.rules, member.state, member.now) == 0
     member.wait(10_000)
     assert failures_left(member.rules, member.state, member.now) == 0
+
+
+def test_a_machine_that_is_no_member() -> None:
+    """It counts no voters and waits for nothing: it says how to become a member."""
+    member = Member(rules_of(B))
+    told = explain(replace(member.rules, me=D), member.state, member.now)
+    assert [explained(line) for line in told if line.holds_back] == [stranger(D)]
+    assert not any("voters" in explained(line) for line in told)
+
+
+def test_a_paused_leader_misses_no_voters() -> None:
+    """Nobody takes over because of the pause, not because too few voters would be left."""
+    member = leader_of(rules_of(A), B, C)
+    hold = Hold(A, untouched=True, because="upgrade", since=0)
+    told = explain(replace(member.rules, hold=hold, lists=((A,),)), member.state, member.now)
+    found = {line.topic for line in told}
+    assert Topic.NO_SUCCESSOR in found
+    assert Topic.SURVIVORS_MISSING not in found
