@@ -260,6 +260,13 @@ def test_trouble(look: Open, serve: Serve) -> None:
     assert page.locator("html").get_attribute("data-state") == "bad"
 
 
+def test_the_copy_of_a_dead_machine_has_no_age(look: Open, serve: Serve) -> None:
+    """Nobody knows what it has now."""
+    dead = row(A, role="UNREACHABLE", reachable=False, replica=copy("66.4012", 0.4))
+    page = look(serve(status(dead, leader(B), row(C))))
+    has(page, "#members", "its copy of the state was 66.4012")
+
+
 def test_a_member_that_answers_no_more(look: Open, serve: Serve) -> None:
     """The page does not show old news as new, and says where else to look."""
     for more in ({}, {"alive": lambda: False}):  # The process is gone; its loop hangs.
