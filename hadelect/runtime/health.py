@@ -12,6 +12,7 @@ from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 UNREACHABLE = "UNREACHABLE"
 LEADER = "LEADER"
 RUNNING = "running"
+NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 BRING_BACK = (
     "start the members that are off, or repair their network; if most are gone for good:"
     " `hadelect member force --reason …`"
@@ -32,6 +33,11 @@ class Health:
     code: Verdict
     line: str  # Leader and term, or what is wrong with them.
     faults: tuple[str, ...]  # Why it is degraded; empty when all is well.
+
+    def fault_lines(self) -> list[str]:
+        """To stand below `line`."""
+        what = "degraded" if self.code is Verdict.DEGRADED else "also"
+        return [f"{what}: {fault}" for fault in self.faults]
 
 
 def judge_pool(view: StatusReply) -> Health:
@@ -67,6 +73,20 @@ def leaders(view: StatusReply) -> list[MemberStatus]:
         for row in view.members
         if row.reachable and (row.role == LEADER or row.member == view.leader)
     ]
+
+
+def hold_warning(view: StatusReply) -> list[str]:
+    """The warning that says who paused or disabled the pool, why and until when, if it is so."""
+    hold = view.paused
+    found = [text for text in view.warnings if hold.holder in text and hold.because in text]
+    return found[:1] if view.HasField("paused") else []
+
+
+def still_unfit(view: StatusReply, member: str) -> list[str]:
+    """Why `member` is not fit, if it is not. A pause or a witness is no such news."""
+    rows = (row for row in view.members if row.member == member and not view.HasField("paused"))
+    unfit = (row for row in rows if row.unfit_because and not row.witness)
+    return [f"{member} is not fit{_reason(row)}" for row in unfit]
 
 
 def _needed_for_majority(view: StatusReply) -> int:

@@ -50,7 +50,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from hadelect.runtime.encoding import hold
-from hadelect.runtime.health import UNREACHABLE
+from hadelect.runtime.health import NOBODY_FIT, UNREACHABLE, judge_pool
 
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
 
@@ -93,6 +93,9 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     until = f" until {stamp_of(known.until)}" if known.until else ""
     words = f"{held(known)} since {stamp_of(known.since)}{until}: {known.because}"
     gone = not rules.holds and not leader_lives(state, now)
+    if gone and known.until:  # The others wait a fifth longer than the holder.
+        free_at = known.until + (known.until - known.since) // 5
+        words += f"; without its holder it ends by itself, not before {stamp_of(free_at)}"
     return f"{words}; " + (
         f"if that machine is gone for good: `{end_of(known)} --lost {known.holder}`"
         if gone
@@ -217,13 +220,13 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
     rules = facts.rules
     if paused := held_in_words(rules, state, now):
         yield paused
+    yield from _other_configurations(facts, digests, state, now)
     for peer in state.peers:
         if peer.refused_because:
             yield because(refused(peer.name, peer.refused_because))
-        elif reaches(rules, peer, now):
-            yield from _peer_warnings(facts, peer, digests.get(peer.name, ""))
-    if state.check.because:
-        yield f"{state.check.because}; {state.check.failures} in a row"
+        elif reaches(rules, peer, now) and peer.version not in ("", facts.version):
+            yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
+    yield from _probe_warning(rules, state.check)
     ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
     if ends > 1:  # It runs at the moment, and may end again.
         yield (
@@ -235,18 +238,48 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
     yield from (because(told) for told in misfits(rules, state))
     yield from replica_warnings(rules, state)
     led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
-    if not led and not _anybody_fit(rules, state, now):
-        yield "no leader: no member that is reachable is fit and undrained"
+    if not led and not _is_shut_out(rules, state) and not _anybody_fit(rules, state, now):
+        yield NOBODY_FIT
 
 
-def _peer_warnings(facts: Facts, peer: PeerView, digest: str) -> Iterator[str]:
-    if digest and digest != facts.config_digest:
+def _other_configurations(
+    facts: Facts, digests: Digests, state: State, now: Millis
+) -> Iterator[str]:
+    """One line for all that differ from the usual one. The text is the same on every member."""
+    rules = facts.rules
+    known = {name: digests.get(name) for name in reached(rules, state, now)}
+    known[rules.me] = facts.config_digest
+    groups: dict[str, list[Name]] = {}
+    for name in rules.voters:
+        if digest := known.get(name):
+            groups.setdefault(digest, []).append(name)
+    if len(groups) > 1:
+        usual = max(groups, key=lambda digest: len(groups[digest]))
+        odd = [f"{name} ({one})" for one in groups if one != usual for name in groups[one]]
         yield (
-            f"{peer.name} has another configuration ({digest}, here {facts.config_digest}):"
-            " compare what `hadelect check config --format json` says on both"
+            f"{', '.join(odd)} {'has' if len(odd) == 1 else 'have'} another configuration than"
+            f" {', '.join(groups[usual])} ({usual}):"
+            " compare what `hadelect check config --format json` says on them"
         )
-    if peer.version and peer.version != facts.version:
-        yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
+
+
+def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
+    """A failure within the start grace leaves only this trace: a later probe is due."""
+    first_due = check.grace_until - rules.start_grace_ms
+    if check.because:
+        yield f"{check.because}; {check.failures} in a row"
+    elif not check.passed and check.due is not None and check.due > first_due:
+        name, grace = rules.identity.controllee, seconds(rules.start_grace_ms)
+        yield (
+            f"no probe of {name} has passed yet, the log of {rules.me} says why; failures do not"
+            f" count in the first {grace:g} s ({name}_START_GRACE)"
+        )
+
+
+def _is_shut_out(rules: Rules, state: State) -> bool:
+    """Whether a member that runs does not talk to this one: it may lead."""
+    refuses = any(peer.refused_because for peer in state.peers if peer.name in rules.voters)
+    return refuses or rules.me not in rules.voters
 
 
 def _anybody_fit(rules: Rules, state: State, now: Millis) -> bool:
@@ -352,7 +385,7 @@ def _check_dict(check: CheckStatus) -> dict[str, Any]:
 
 
 def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
-    """Plain text, until there is a web page. `explanation`: about the member that answers."""
+    """Plain text, for `curl`. `explanation`: about the member that answers."""
     lines = [
         f"pool {reply.pool}: leader {reply.leader or '(none)'}, term {reply.term}",
         reply.promise,
@@ -364,6 +397,11 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
     lines += [f"{row.member:<{width}}  {_row_words(row)}" for row in reply.members]
     lines += ["", *explanation, ""]
     lines += [*(f"warning: {warning}" for warning in reply.warnings)]
+    health = judge_pool(reply)
+    is_member = any(row.member == reply.answered_by for row in reply.members)
+    if health.faults and is_member:  # As `hadelect status` says it, with what to do.
+        lines += ["", f"as {reply.answered_by} sees it; before you act, see `hadelect status`:"]
+        lines += [health.line, *health.fault_lines()]
     return "\n".join(lines).rstrip() + "\n"
 
 
@@ -406,6 +444,8 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
         reply.role, reply.term = state.role.value, state.term
         reply.leader = state.leader or "" if live else ""
         reply.lines.extend(lines_of(explain(rules, state, now)))
+        if rules.me in rules.voters:
+            reply.lines.append(_redundancy(rules, failures_left(rules, state, now)))
         return reply
     standing = state.peer(name).standing
     reply.role = UNREACHABLE
@@ -413,6 +453,12 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
         reply.term, reply.leader = standing.term, standing.leader or ""
     reply.lines.extend(lines_of(explain_peer(rules, state, name, now)))
     return reply
+
+
+def _redundancy(rules: Rules, left: int) -> ReasonLine:
+    """The promise, in the words and with the number of the first line of `status`."""
+    text = f"promise: {promise_in_words(rules, left)}"
+    return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
 
 def lines_of(reasons: Iterable[Reason]) -> list[ReasonLine]:

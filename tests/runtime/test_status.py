@@ -12,6 +12,7 @@ from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
     ControlleeState,
+    Hold,
     Identity,
     Millis,
     Name,
@@ -19,8 +20,9 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.health import judge_pool
-from hadelect.runtime.status import Facts, line_of, page, status_dict, status_of
+from hadelect.runtime.health import BRING_BACK, hold_warning, judge_pool
+from hadelect.runtime.status import Facts, explain_reply, line_of, page, status_dict, status_of
+from tests.core.test_commands import DONE, FAILED, checked, probe
 
 A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
 RULES = Rules(
@@ -139,8 +141,8 @@ def test_what_differs_is_a_warning() -> None:
     assert list(warnings) == [
         "a warning of the configuration",
         (
-            "cm1:1 has another configuration (0ther, here c0ffee):"
-            " compare what `hadelect check config --format json` says on both"
+            "cm2:1 (c0ffee) has another configuration than cm1:1 (0ther):"
+            " compare what `hadelect check config --format json` says on them"
         ),
         "cm1:1 runs version 0.2.0, this member 0.1.0",
         "refuses cm3:1: HAD_POOL is 'x' here",
@@ -181,6 +183,8 @@ def test_nobody_fit_is_said() -> None:
     state = boot(RULES, None, False, NOW).state
     warnings = status_of(FACTS, {}, state, NOW).warnings
     assert "no leader: no member that is reachable is fit and undrained" in warnings
+    state = state.with_peer(replace(state.peer(A), refused_because="HAD_POOL is 'x' here"))
+    assert not any("no leader" in text for text in status_of(FACTS, {}, state, NOW).warnings)
 
 
 OWN = Replica(Version(Term(64), 5, "ab"), Version(Term(64), 6, "cd"), ready=True, lag_ms=NOW)
@@ -245,3 +249,55 @@ def test_replication_daemons_that_cannot_talk() -> None:
     view = status_of(FACTS, {}, replicating(lost[C], lost[C]), NOW)
     assert not [warning for warning in view.warnings if "cannot talk" in warning]
     assert not [fault for fault in judge_pool(view).faults if "no state" in fault]
+
+
+def test_another_configuration_is_said_once() -> None:
+    """The member that differs names itself, as the others do."""
+    state = follower()
+    state = state.with_peer(replace(state.peer(C), heard_at=NOW))
+    warnings = status_of(FACTS, {A: "0ther", C: "0ther"}, state, NOW).warnings
+    (said,) = (text for text in warnings if "another configuration" in text)
+    assert said.startswith(f"{B} (c0ffee) has another configuration than {A}, {C} (0ther)")
+
+
+def test_probes_that_fail_within_the_start_grace() -> None:
+    """They do not count, and a warning shows them until one passes."""
+    member = checked(start_grace_ms=Millis(5000))
+
+    def warned() -> bool:
+        view = status_of(replace(FACTS, rules=member.rules), {}, member.state, member.now)
+        return any("has passed yet" in text for text in view.warnings)
+
+    assert not warned()
+    probe(member, FAILED)
+    assert warned()
+    probe(member, DONE)
+    assert not warned()
+
+
+def test_the_text_page_gives_advice() -> None:
+    """That of `hadelect status`, below all other lines."""
+    lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
+    assert lines.index(f"also: {BRING_BACK}") > lines.index(f"warning: {FACTS.warnings[0]}")
+
+
+def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
+    """It hears nobody: that does not mean that nobody leads."""
+    facts = replace(FACTS, rules=replace(RULES, me=Name("cm4:1")))
+    text = page(status_of(facts, {}, boot(facts.rules, None, False, NOW).state, NOW))
+    assert "no leader" not in text.lower()
+
+
+def test_explain_has_the_number_of_status() -> None:
+    """How many more failures the pool survives."""
+    last = explain_reply(RULES, follower(), B, NOW).lines[-1]
+    assert last.text == f"promise: {status_of(FACTS, {}, follower(), NOW).promise}"
+
+
+def test_a_timed_pause_whose_holder_is_silent() -> None:
+    """Both ways out are named: to wait a fifth longer, or to vouch for its death."""
+    hold = Hold(A, untouched=True, because="upgrade (alice)", since=0, until=3000)
+    facts = replace(FACTS, rules=replace(RULES, hold=hold))
+    (said,) = hold_warning(status_of(facts, {}, follower(), Millis(NOW + 9000)))
+    assert "it ends by itself, not before 1970-01-01T01:00:00Z" in said
+    assert f"`hadelect resume --lost {A}`" in said
