@@ -140,7 +140,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: automation has been off for an hour"
-          description: "`hadelect resume` if that was forgotten."
+          description: "`hadelect status` says who did it, why and until when; `hadelect resume` or `enable` ends it."
 
       - alert: HadelectLoopStalled
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(hadelect_loop_lag_seconds_bucket[5m]))) > 0.5

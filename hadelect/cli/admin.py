@@ -13,11 +13,21 @@ import pwd
 import re
 import sys
 from collections.abc import Callable, Coroutine
+from pathlib import Path
 from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.client import Answers, ask, boottime, entry_of, merge_answers, send_here
+from hadelect.cli.client import (
+    Answers,
+    ask,
+    boottime,
+    entry_of,
+    merge_answers,
+    send_here,
+    warn_if_unfit,
+    warn_of_hold,
+)
 from hadelect.cli.options import (
     UNITS,
     Command,
@@ -248,7 +258,9 @@ async def undrain(source: ConfigSource, member: str, reason: str) -> CommandRepl
     """Let MEMBER lead again."""
     pool = pool_of(source)
     member = await entry_of(pool, member)
-    return await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
+    reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
+    await warn_if_unfit(pool.control_socket, member)
+    return reply
 
 
 @click.command()
@@ -308,8 +320,11 @@ class Length(click.ParamType[int]):
 async def pause(source: ConfigSource, seconds: int | None, reason: str) -> CommandReply:
     """Leave the scheduler alone: it is not restarted, probed or moved until `hadelect resume`.
 
-    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD or its
-    machine restarts.
+    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD
+    restarts. The pause begins only when all members and witnesses have it; a missing one is named.
+
+    If the leader's machine dies, nobody takes over until `hadelect resume --lost MEMBER`; with
+    --for, the others also end the pause by themselves after 1.2 times its length.
     """
     request = HoldRequest(begin=True, untouched=True, seconds=seconds or 0, reason=reason)
     return await _hold(pool_of(source), request)
@@ -323,6 +338,7 @@ async def disable(source: ConfigSource, on: str, reason: str) -> CommandReply:
     """Run the scheduler on one member, without high availability, until `hadelect enable`.
 
     That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
+    This begins only when all members and witnesses have it; a missing one is named.
     """
     pool = pool_of(source)
     to = await entry_of(pool, on)
@@ -347,7 +363,8 @@ async def resume(source: ConfigSource, lost: str, reason: str) -> CommandReply:
     """End a pause: a scheduler that was stopped starts again, and others may take over.
 
     If the machine that keeps it is dead, type on another one: hadelect resume --lost MEMBER. Make
-    sure that it is switched off: if it runs, two schedulers run.
+    sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
+    without that, after 1.2 times its length.
     """
     pool = pool_of(source)
     return await _hold(pool, HoldRequest(lost=await entry_of(pool, lost), reason=reason))
@@ -384,13 +401,18 @@ def reload(source: ConfigSource, form: str) -> None:
     here to ask.
     """
     socket = loaded(load_control_socket, source.path, source.settings)
-    request = ReloadRequest(operator=operator())
-    reply: ReloadReply = asyncio.run(send_here(socket, request, RELOAD_SECONDS))
+    reply = asyncio.run(_reload(socket))
     if form == "json":
         click.echo(json.dumps(_reload_dict(reply), indent=2))
     else:
         _print_reload(reply)
     sys.exit(Exit.OK if reply.ok else Exit.REFUSED)
+
+
+async def _reload(socket: Path) -> ReloadReply:
+    reply: ReloadReply = await send_here(socket, ReloadRequest(operator=operator()), RELOAD_SECONDS)
+    await asyncio.gather(warn_of_hold(socket), warn_if_unfit(socket))
+    return reply
 
 
 def _print_reload(reply: ReloadReply) -> None:

@@ -22,7 +22,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from hadelect.cli.output import Exit, Failure
+from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.targets import check_socket, meant, on_this_machine, require_member, status_json
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
@@ -30,7 +30,7 @@ from hadelect.config.values import address
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.health import LEADER, UNREACHABLE
+from hadelect.runtime.health import LEADER, NOBODY_FIT, UNREACHABLE, hold_warning, still_unfit
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
@@ -137,12 +137,31 @@ async def entry_of(pool: PoolView, given: str) -> str:
     try:
         return meant(pool.members + pool.witnesses, given)
     except Failure:
-        status = await ask_here(pool.control_socket, StatusRequest(), LOCAL_SECONDS)
-        if not isinstance(status, StatusReply) or not status.HasField("agreed"):
+        status = await _status_here(pool.control_socket)
+        if not status.HasField("agreed"):
             raise
         now = status.agreed.now
         names = (*now.members, *now.witnesses)
         return meant(tuple(map(address, names)), given, "no member of this pool")
+
+
+async def warn_of_hold(socket: Path) -> None:
+    """One line on stderr if the member on this machine says that the pool is paused or disabled."""
+    for text in hold_warning(await _status_here(socket)):
+        print_line(f"hadelect: {text}", err=True)
+
+
+async def warn_if_unfit(socket: Path, member: str = "") -> None:
+    """One line on stderr if `member` (default: the one on this machine) still cannot lead."""
+    view = await _status_here(socket)
+    for text in still_unfit(view, member or view.answered_by):
+        print_line(f"hadelect: {text}", err=True)
+
+
+async def _status_here(socket: Path) -> StatusReply:
+    """Empty if no member answers soon."""
+    found = await ask_here(socket, StatusRequest(), LOCAL_SECONDS)
+    return found if isinstance(found, StatusReply) else StatusReply()
 
 
 async def ask_by_http(pool: PoolView) -> Answers:
@@ -276,6 +295,8 @@ def _warnings(
     for reply in order:
         for text in reply.warnings:
             sources.setdefault(text, []).append(reply.answered_by)
+    if any(row.role == LEADER for row in rows):
+        sources.pop(NOBODY_FIT, None)  # Said by a member that is cut off, or refused.
     warnings = [  # "here" in a warning is one machine: name it unless all members say the same.
         text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
         for text, members in sources.items()

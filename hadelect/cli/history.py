@@ -15,10 +15,17 @@ from typing import Any
 
 import click
 
-from hadelect.cli.client import NoAnswer, ask_here, ask_member, credentials_of, entry_of
+from hadelect.cli.client import (
+    NoAnswer,
+    ask_here,
+    ask_member,
+    credentials_of,
+    entry_of,
+    warn_of_hold,
+)
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import Exit, Failure, counted, print_line
-from hadelect.cli.targets import pool_of
+from hadelect.cli.targets import pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
@@ -62,9 +69,10 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """
     if whole and member:
         raise click.UsageError("--pool is of all members; leave out --member")
-    pool = pool_of(source)
+    pool = pool_to_ask(source)
 
     async def read() -> None:
+        await warn_of_hold(pool.control_socket)
         names = [await entry_of(pool, member)] if member else []
         if whole:
             names = [entry.name for entry in pool.members + pool.witnesses]

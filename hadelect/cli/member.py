@@ -17,7 +17,7 @@ import click
 
 from hadelect import __version__
 from hadelect.cli.admin import ORDER_SECONDS, move, order, print_reply, send, with_exit_codes
-from hadelect.cli.client import ask_all, send_here
+from hadelect.cli.client import ask_all, send_here, warn_of_hold
 from hadelect.cli.options import (
     Command,
     ConfigSource,
@@ -72,6 +72,7 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 async def _list(pool: PoolView) -> tuple[StatusReply, dict[str, PoolProposal]]:
     status = await _status(pool)
+    await warn_of_hold(pool.control_socket)
     return status, await _files(pool, status.agreed.now)
 
 

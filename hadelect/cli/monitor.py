@@ -41,7 +41,7 @@ from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.errors import NewerError
 from hadelect.runtime.clock import stamp
-from hadelect.runtime.health import RUNNING
+from hadelect.runtime.health import RUNNING, hold_warning
 from hadelect.runtime.history import Excerpt, entry_of
 from hadelect.runtime.status import stamp_of
 
@@ -217,6 +217,7 @@ async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Look:
         looked_at=present.now,
     )
     said = [text for one in readers for text in one.new_warnings() if text != one.trouble]
+    said += hold_warning(merge_answers(answers))  # On stderr, cron would mail it at every run.
     return Look(memory, present, tuple(said))
 
 

@@ -24,7 +24,7 @@ from rich.progress import (
 )
 
 from hadelect.cli.admin import operator, order
-from hadelect.cli.client import call, channel_here
+from hadelect.cli.client import call, channel_here, warn_of_hold
 from hadelect.cli.options import ConfigSource, config_options, format_option, reason_option
 from hadelect.cli.output import Exit, Failure, age
 from hadelect.cli.status import Text, console, table_of
@@ -126,7 +126,9 @@ async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply
 @asynccontextmanager
 async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
     """The replication daemon on this machine. Raises Failure."""
-    socket = pool_of(source).state_dir / "replication.sock"
+    pool = pool_of(source)
+    await warn_of_hold(pool.control_socket)
+    socket = pool.state_dir / "replication.sock"
     if problem := check_socket(socket):
         text = f"{problem.text}; {problem.remedy}"
         if problem.exit_code is Exit.NO_ANSWER:

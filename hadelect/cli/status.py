@@ -28,10 +28,11 @@ from hadelect.cli.client import (
     entry_of,
     merge_answers,
     subscribe,
+    warn_of_hold,
 )
 from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, Failure, age, counted
-from hadelect.cli.targets import own_entry_of, pool_of, pool_to_ask
+from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
@@ -150,12 +151,19 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
     Without MEMBER: the member on this machine. The first line says what it does; lines with a ! are
     what holds back. Exit code: 0 explained, 3 nobody answered.
     """
-    reply = asyncio.run(_ask_for_reasons(pool_of(source), member))
+    reply = asyncio.run(_explain(pool_to_ask(source), member))
     if form == "json":
         click.echo(json.dumps(explain_dict(reply), indent=2))
     else:
         console().print(_explanation(reply))
     sys.exit(Exit.OK)
+
+
+async def _explain(pool: PoolView, member: str) -> ExplainReply:
+    """Both at once: a member that hangs must not cost two time limits."""
+    reasons = _ask_for_reasons(pool, member)
+    reply, _ = await asyncio.gather(reasons, warn_of_hold(pool.control_socket))
+    return reply
 
 
 async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
@@ -252,8 +260,7 @@ def console() -> Console:
 
 def pool_table(view: StatusReply, health: Health) -> RenderableType:
     parts: list[RenderableType] = [_headline(view, health)]
-    what = "degraded" if health.code == Verdict.DEGRADED else "also"
-    parts += [Text(f"{what}: {fault}", style=_COLOURS[health.code]) for fault in health.faults]
+    parts += [Text(line, style=_COLOURS[health.code]) for line in health.fault_lines()]
     parts.append(Members(view))
     parts += [Text(f"warning: {text}", style="yellow") for text in view.warnings]
     return Group(*parts)

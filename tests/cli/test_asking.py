@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.pb.control_pb2 import StatusReply
+from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
 from hadelect.runtime.status import status_dict
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
@@ -135,3 +135,41 @@ def test_a_leader_that_is_known_is_told_quickly(pool: Pool, serve: Serve) -> Non
     serve(port, page(healthy(pool.names, pool.names[0])))
     told = completed([sys.executable, "-P", "-c", ASKS, str(pool.config)])
     assert told.stdout.splitlines() == [pool.names[0], "[]"]
+
+
+def answers_everything(pool: Pool, says: StatusReply) -> None:
+    member = pool.member(says)
+    member.explains[""] = ExplainReply(member=says.answered_by, answered_by=says.answered_by)
+    member.past = pool.config.with_name("past")
+    member.past.touch()
+
+
+@pytest.mark.parametrize("command", ["explain", "history"])
+def test_reasons_with_a_broken_configuration(pool: Pool, hadelect: Terminal, command: str) -> None:
+    """`status` advises these commands, so they work whenever it does."""
+    answers_everything(pool, healthy(pool.names, pool.names[0]))
+    pool.config.write_text(pool.config.read_text() + BROKEN)
+    answer = hadelect(command)
+    assert answer.code == 0, answer.err
+    assert "the member that runs here answers" in answer.err
+
+
+@pytest.mark.parametrize("command", ["explain", "history", "member list", "state list", "leader"])
+def test_a_pause_is_said_on_stderr(pool: Pool, hadelect: Terminal, command: str) -> None:
+    """But never by `leader`: scripts call it."""
+    one = pool.names[0]
+    says, line = healthy(pool.names, one), f"paused: {one} keeps the scheduler: upgrade (alice)"
+    says.paused.CopyFrom(Hold(holder=one, untouched=True, because="upgrade (alice)"))
+    says.agreed.now.members.extend(pool.names)
+    says.warnings.extend(["something else", line])
+    answers_everything(pool, says)
+    assert hadelect(command).err.count(f"hadelect: {line}\n") == (command != "leader")
+
+
+def test_undrain_of_an_unfit_member(pool: Pool, hadelect: Terminal) -> None:
+    """It is done, and stderr says why the member still cannot lead."""
+    says, two = healthy(pool.names, pool.names[0]), pool.names[1]
+    says.members[1].fit, says.members[1].unfit_because = False, "ended 3 times"
+    pool.member(says)
+    answer = hadelect("undrain", two)
+    assert (answer.code, answer.err) == (0, f"hadelect: {two} is not fit: ended 3 times\n")

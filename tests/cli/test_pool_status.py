@@ -6,7 +6,7 @@ from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import Agreement, MemberStatus, PoolProposal, StatusReply
-from hadelect.runtime.health import leaders
+from hadelect.runtime.health import NOBODY_FIT, leaders
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"
@@ -125,3 +125,11 @@ def test_a_machine_that_is_no_member_yet() -> None:
     reply = merge_answers(answers(a, b, c))
     assert [m.member for m in reply.members] == [A, B]
     assert list(reply.warnings) == [stranger(C)]
+
+
+def test_a_refused_member_does_not_deny_the_leader() -> None:
+    """Its "no leader" is shown only if there is none."""
+    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, **DOWN)])
+    c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], warnings=[NOBODY_FIT])
+    assert not merge_answers(answers(a, c)).warnings
+    assert merge_answers(answers(c)).warnings == [NOBODY_FIT]
