@@ -8,12 +8,12 @@ import os
 import shutil
 import time
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import click
 
-from hadelect.cli.lazy_group import LazyGroup
-from hadelect.cli.options import ConfigSource, config_options, format_option
+from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format_option
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.config import checks, commands
 from hadelect.config.errors import ConfigError, in_full
@@ -76,7 +76,7 @@ def check() -> None:
 @click.option("-p", "--port", type=click.IntRange(1, 65535), help="Port of this member.")
 @click.option("--member", metavar="ENTRY", help="The entry of HAD_LIST that this member is.")
 @format_option
-@config_options
+@partial(config_options, any_setting=True)
 def config_command(source: ConfigSource, port: int | None, member: str | None, form: str) -> None:
     """Check the configuration of this member: every error, which promise holds, and for how long.
 
