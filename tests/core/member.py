@@ -7,7 +7,6 @@ from typing import Any, TypeVar
 from hadelect.core.effects import Effect, Emit, Persist, Record, Send
 from hadelect.core.events import Event, Persisted, Received, SupervisorReady, Tick
 from hadelect.core.frozen import replace
-from hadelect.core.invariants import broken
 from hadelect.core.member import boot, step, wake_at
 from hadelect.core.messages import (
     Alive,
@@ -29,6 +28,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
+from tests.core.invariants import broken
 
 WITHOUT_LOCK = (Arbitration.NONE, Arbitration.MAJORITY)
 A, B, C, D = (Name(f"cm{i}:51450") for i in (1, 2, 3, 4))

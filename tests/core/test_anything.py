@@ -30,7 +30,6 @@ from hadelect.core.events import (
 )
 from hadelect.core.explain import explain, explain_peer
 from hadelect.core.frozen import replace
-from hadelect.core.invariants import broken
 from hadelect.core.member import boot, step, wake_at
 from hadelect.core.messages import (
     Alive,
@@ -68,6 +67,7 @@ from hadelect.core.vocabulary import (
     Term,
     VoteDenial,
 )
+from tests.core.invariants import broken
 from tests.core.member import SECRETS, A, B, C, D, hash_of, standing
 
 NAMES = st.sampled_from([A, B, C, D, Name("stranger:1")])

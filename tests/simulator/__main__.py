@@ -38,7 +38,9 @@ def live(seed: int, core: Core = REAL_CORE, kind: str = "") -> Outcome:
     except BrokenPromise as broken:
         return Outcome(seed, 0, 0, Counter(), "\n".join((str(broken), *broken.__notes__)))
     except Exception:  # noqa: BLE001 - composition root: an error in the core is a finding, too
-        return Outcome(seed, 0, 0, Counter(), f"an exception, seed {seed}\n{traceback.format_exc()}")
+        return Outcome(
+            seed, 0, 0, Counter(), f"an exception, seed {seed}\n{traceback.format_exc()}"
+        )
     return Outcome(seed, world.now, world.steps, world.counters)
 
 

@@ -27,11 +27,11 @@ from concurrent.futures import ProcessPoolExecutor
 
 from hadelect.core.events import ChangePool, HoldPool
 from hadelect.core.frozen import dataclass
-from hadelect.core.invariants import broken
 from hadelect.core.messages import OffersConfig, PreVote
 from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import Phase, State
 from hadelect.core.vocabulary import Arbitration, Hold, Role, Rules
+from tests.core.invariants import broken
 from tests.simulator.small import Node, Small, start
 from tests.simulator.world import REAL_CORE, Core, pool_of
 
