@@ -18,7 +18,7 @@ from hadelect.core.effects import Answer, Emit, Persist, Send
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
 from hadelect.core.messages import OffersConfig
-from hadelect.core.pool_config import change_under_way, upgrades_first, with_record_config
+from hadelect.core.pool_config import change_under_way, id_of, upgrades_first, with_record_config
 from hadelect.core.queries import is_idle, leader_lives, next_own_term, reached, reaches
 from hadelect.core.state import ConfigChange, Decision, State
 from hadelect.core.text import end_of, held
@@ -55,6 +55,8 @@ def refusal_to_hold(rules: Rules, state: State, wanted: Hold | None) -> str:
         return f"it is leaving: {state.leaving.because}"
     if under_way := change_under_way(rules, state):
         return under_way
+    if state.fitness.store:
+        return state.fitness.store
     if wanted and rules.hold:
         return f"{held(rules.hold)} already"
     if wanted is None and rules.hold is None:
@@ -120,4 +122,18 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
     left = max(holder.heard_at, state.started_at) + promise_length(LONGEST_LEASE_MS) - state.now
     if left > 0:
         return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
-    return ""
+    return may_be_outdated(rules, state)
+
+
+def may_be_outdated(rules: Rules, state: State) -> str:
+    """The hold may have ended while this member was cut off: then it must not overrule the pool."""
+    if leader_lives(state, state.now):
+        return f"others hear that {state.leader} leads: look at `hadelect status`"
+    mine = id_of(state.record.config)
+    there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
+    agree = {rules.me, *(p.name for p in there if p.standing and p.standing.config <= mine)}
+    if not rules.counts_votes or 2 * len(agree & {*rules.electors}) > len(rules.electors):
+        return ""
+    if rules.uses_lock:
+        return "the file system with HAD_LOCK_FILE must answer first"
+    return "too few members answer: start them; if they are gone, too: `hadelect member force`"

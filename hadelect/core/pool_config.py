@@ -22,7 +22,7 @@ from collections.abc import Iterable
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Send
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
-from hadelect.core.lease import majority_until
+from hadelect.core.lease import agreed_lease, majority_until
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
 from hadelect.core.queries import leader_lives, next_own_term, reached, reaches
 from hadelect.core.replica_gate import UNKNOWN_YET
@@ -118,7 +118,7 @@ def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
     if lease_ms == rules.lease_ms:
         return rules
     margin = min(max(rules.margin_ms, lease_ms // 6), lease_ms // 2)
-    heartbeat = min(rules.heartbeat_ms, lease_ms // 4)
+    heartbeat = min(rules.heartbeat_ms, (lease_ms - margin) // 5)  # As the defaults have it.
     return replace(
         rules, lease_ms=lease_ms, margin_ms=Millis(margin), heartbeat_ms=Millis(heartbeat)
     )
@@ -137,7 +137,10 @@ def settings_with(
     taken = dict(zip(config.now.voters, config.now.seats, strict=True))
     free = iter([seat for seat in range(TERM_STRIDE) if seat not in taken.values()])
     seats = tuple([taken[name] if name in taken else next(free) for name in members + witnesses])
-    return PoolSettings(members, witnesses, seats, lease_ms, config.now.hold)
+    hold = config.now.hold
+    return PoolSettings(
+        members, witnesses, seats, lease_ms, hold if hold and hold.holder in members else None
+    )
 
 
 def id_of(config: PoolConfig | None) -> ConfigId:
@@ -243,7 +246,8 @@ def may_have_known_others(rules: Rules, state: State) -> bool:
 def with_record_config(own: Rules, state: State, config: PoolConfig) -> State:
     """Put it into the record, and know the peers that are in it."""
     record = with_hold_time(own.me, state.record, config, state.now)
-    state = state.with_record(replace(record, config=config))
+    owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))  # It may be acked meanwhile.
+    state = state.with_record(replace(record, config=config, longest_lease_ms=owed))
     state = replace(state, config_serial=state.record.serial)
     if own.replicates and state.replica is None and own.me in config.now.members:
         state = replace(state, replica=UNKNOWN_YET)  # It was a witness, which has no state.
@@ -326,7 +330,7 @@ def press_for_lease(own: Rules, state: State, wish: LeaseWish) -> Decision:
         return Decision(replace(state, lease_wish=None))
     because = f"HAD_LEASE_DURATION has changed in the file of {own.me}"
     if leading is not None:
-        if leading.change is not None or upgrades_first(state.peers):
+        if leading.change or config.before or upgrades_first(state.peers):
             return Decision(state)  # One change after the other.
         state = replace(state, lease_wish=None)
         return on_proposed_lease(state, ProposesLease(wish.lease_ms, because))
@@ -339,7 +343,7 @@ def press_for_lease(own: Rules, state: State, wish: LeaseWish) -> Decision:
 
 def on_proposed_lease(state: State, proposed: ProposesLease) -> Decision:
     leading, config = state.leading, state.record.config
-    if leading is None or config is None or leading.change is not None:
+    if leading is None or config is None or leading.change or config.before:
         return Decision(state)
     if config.now.lease_ms == proposed.lease_ms or upgrades_first(state.peers):
         return Decision(state)
@@ -512,7 +516,10 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
     if config.term != mine:
         return replace(config, term=mine)
     if config.before is not None:
-        return PoolConfig(mine, config.number + 1, config.now)
+        # A hold whose beginning was interrupted is dropped: some voter may lack it.
+        begins = config.now.hold and not config.before.hold
+        is_dropped = begins and change is None and not state.record.held_until
+        return PoolConfig(mine, config.number + 1, config.before if is_dropped else config.now)
     assert change is not None  # A doubted value has an older term.
     return PoolConfig(mine, config.number + 1, change.settings, before=config.now)
 
@@ -567,6 +574,8 @@ def adopt(own: Rules, state: State, offer: Offer) -> Decision:
     # Else it has yet to begin: an earlier change has ended first.
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
+    if config.now.lease_ms != rules_in_force(own, state).lease_ms:
+        leading = replace(leading, alive_due=state.now)  # The new margin needs acks of this lease.
     hold, was_held = config.hold, state.record.config and state.record.config.hold
     state = with_record_config(own, replace(state, leading=leading), config)
     if hold and hold.length_ms and not was_held and not awaited(own, offer):

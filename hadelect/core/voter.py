@@ -146,7 +146,11 @@ def on_leader(state: State, sender: Name, word: Leader) -> Decision:
 def on_alive(rules: Rules, state: State, sender: Name, alive: Alive) -> Decision:
     theirs = Leadership(alive.term, sender)
     if theirs in state.released:
-        return Decision(state)  # A late message: its leadership is proven over.
+        hashes = {one.secret_hash for one in state.known if one.leadership == theirs}
+        if rules.counts_votes or hashes <= {alive.secret_hash}:
+            return Decision(state)  # A late message: its leadership is proven over.
+        # Mode none: another secret, so a leader that lost its record uses this term again.
+        state = replace(state, released=tuple(one for one in state.released if one != theirs))
     state = with_known(state, theirs, alive.secret_hash)
     if state.role is Role.LEADER or not should_follow(rules, state, theirs):
         return Decision(state, (answer_without_promise(rules, state, sender, alive),))

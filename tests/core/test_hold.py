@@ -12,6 +12,7 @@ from hadelect.core.events import (
     HoldPool,
     PeerRefused,
     Persisted,
+    PersistFailed,
     Restart,
     Tick,
 )
@@ -213,6 +214,11 @@ def test_others_go_on_without_a_holder_that_is_lost():
     other.hear(A, Report(standing()))
     assert "it is not lost" in refused(other, HoldPool(1, None, "why", lost=A))
     other.wait(2 * LONGEST_LEASE_MS)
+    assert "too few members answer" in refused(other, HoldPool(1, None, "why", lost=A))
+    other.hear(C, Report(standing(term=64, leader=A)))
+    assert f"others hear that {A} leads" in refused(other, HoldPool(1, None, "why", lost=A))
+    other.wait(4000)
+    other.hear(C, Report(standing()))
     told = other.feed(HoldPool(1, None, "its board has burnt", lost=A))
     assert of(told, Answer)[0].ok
     assert other.state.record.config.now.hold is None
@@ -233,6 +239,7 @@ def test_the_end_of_a_hold_that_was_changing_members_keeps_both_lists():
     config = replace(config, before=replace(config_of(A, B, C).now, hold=PAUSE))
     other = Member(replace(rules_of(), me=B), Record(config=config))
     other.wait(2 * LONGEST_LEASE_MS)
+    other.hear(C, Report(standing()))
     other.feed(HoldPool(1, None, "burnt", lost=A))
     assert other.state.record.config.before == config_of(A, B, C).now
 
@@ -291,6 +298,18 @@ def test_a_member_that_is_refused_does_not_keep_the_holder_away():
     member.hear(B, Report(standing()))
     member.wait(4000)
     assert member.role() is not Role.PASSIVE
+
+
+def test_in_mode_lock_a_holder_is_given_up_only_if_the_lock_answers():
+    other = Member(rules_of(B, Arbitration.LOCK), Record(config=held_by(PAUSE, A, B, C)))
+    other.wait(2 * LONGEST_LEASE_MS)
+    assert "HAD_LOCK_FILE must answer" in refused(other, HoldPool(1, None, "why", lost=A))
+
+
+def test_a_holder_whose_disk_is_full_does_not_begin_to_end_its_hold():
+    leader = holding(DISABLE)
+    leader.feed(PersistFailed(leader.state.record.serial, "No space left on device"))
+    assert "No space left" in refused(leader, HoldPool(2, None, "done"))
 
 
 # --- All voters ---

@@ -526,6 +526,8 @@ def test_a_leader_that_is_new_itself_ends_the_change_before_the_next_one():
     leader.hear(B, ProposesLease(Millis(5000), "another file"))
     agree(leader, B)
     assert leader.state.record.config.before is None
+    leader.hear(B, ProposesLease(Millis(5000), "another file"))  # Repeated until it is agreed.
+    agree(leader, B)
     assert leader.state.record.config.now.lease_ms == 5000
 
 

@@ -6,6 +6,7 @@ from hadelect.core.effects import Persist, Record, Send
 from hadelect.core.events import ControlleeChanged, DeathNotice, Persisted, PersistFailed, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import (
+    AliveAck,
     DeathProof,
     Goodbye,
     Hello,
@@ -579,3 +580,13 @@ def test_an_ack_counts_for_what_a_crash_leaves() -> None:
     (shorter,) = of(voter.hear(A, say_alive(A, 64)), Persist)
     assert shorter.record.longest_lease_ms == LEASE
     assert not of(voter.hear(A, long), Send)
+
+
+def test_mode_none_a_term_that_is_over_is_followed_again_with_another_secret() -> None:
+    """Its leader has lost its record. A late Alive of the first leadership is still ignored."""
+    voter = Member(rules_of(C, Arbitration.NONE))
+    voter.follow(A, 64)
+    voter.feed(DeathNotice(proof_of(A, 64)))
+    assert not sent(voter.hear(A, say_alive(A, 64)), AliveAck)
+    again = replace(say_alive(A, 64), secret_hash=hash_of("another"))
+    assert sent(voter.hear(A, again), AliveAck)[-1].standing.leader == A

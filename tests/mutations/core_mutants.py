@@ -780,6 +780,22 @@ HOLDS = (
         test("core/test_hold.py"),
     ),
     Mutant(
+        "an outdated member gives a holder up",
+        "core/hold.py",
+        "    return may_be_outdated(rules, state)\n",
+        '    return ""\n',
+        "it overrules a later pause: two controllees",
+        story("held_given_up_by_an_outdated_member"),
+    ),
+    Mutant(
+        "an interrupted hold is completed",
+        "core/pool_config.py",
+        "config.before if is_dropped else config.now",
+        "config.now",
+        "a voter does not know of it",
+        story("held_beginning_interrupted"),
+    ),
+    Mutant(
         "a pause counts before the others know of it",
         "core/pool_config.py",
         "for one in (now, before) if one])",

@@ -24,7 +24,7 @@ the kill.
 from typing import TYPE_CHECKING
 
 from hadelect.core.controllee import FENCE_LONGEST_MS
-from hadelect.core.vocabulary import CommandKind, Rules, promise_length
+from hadelect.core.vocabulary import LONGEST_LEASE_MS, CommandKind, Rules, promise_length
 from tests.simulator.errands import TIME_LIMIT_MS
 from tests.simulator.faults import Faults
 from tests.simulator.replication import rules_of
@@ -70,6 +70,15 @@ def errands_ms(rules: Rules) -> int:
 
 def resolve_ms(rules: Rules, faults: Faults) -> int:
     return 2 * rules.lease_ms + 2 * rules.heartbeat_ms + faults.kill_ms[1] + 500
+
+
+def mute_ms(world: "World") -> int:
+    """A member whose file names a removed machine never hears all others: it stays mute for the
+    longest lease, if it is.
+    """
+    daemons = [machine.daemon for machine in world.machines.values() if machine.daemon]
+    some_removed = any(len(daemon.rules.voters) < len(world.names) for daemon in daemons)
+    return promise_length(LONGEST_LEASE_MS) if some_removed else 0
 
 
 def cooldown_ms(world: "World", *, everybody: bool = False) -> int:

@@ -14,7 +14,7 @@ from hadelect.core.events import Drain, HoldPool
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Arbitration, Role, Rules
 from tests.simulator.aimed import ROUNDS, Aim
-from tests.simulator.bounds import bound_ms, converge_ms, cooldown_ms
+from tests.simulator.bounds import bound_ms, converge_ms, cooldown_ms, mute_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.drawing import (
     CHANGES,
@@ -192,7 +192,7 @@ def liveness(world: World, calm_ms: int = CALM_MS) -> None:
             consent(world)
         world.run_for(LOOK_MS)
         since = (since or world.now) if agreed(world) else None
-        if since is None and world.now - start > bound:
+        if since is None and world.now - start > bound + mute_ms(world):
             world.referees.broken(f"no agreement {bound} ms after healing: {views(world)}")
     world.counters["settled, worst ms"] = max(world.counters["settled, worst ms"], since - start)
     if cooldown_ms(world, everybody=True) == 0:
