@@ -31,7 +31,7 @@ from hadelect.config.load import load, load_again
 from hadelect.config.model import Address, Config
 from hadelect.core.text import promise_in_words
 from hadelect.runtime.member import Member, MemberDeps
-from hadelect.runtime.ports import PortError
+from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
 from hadelect.runtime.supervisor_client import SupervisorClient
 from hadelect.supervisor import child_process

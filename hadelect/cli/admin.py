@@ -53,7 +53,7 @@ from hadelect.pb.control_pb2 import (
     RetryRequest,
 )
 from hadelect.pb.replication_pb2 import OrderReply
-from hadelect.runtime.health import RUNNING, leaders
+from hadelect.runtime.admin.health import RUNNING, leaders
 
 RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.

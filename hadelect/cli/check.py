@@ -24,8 +24,8 @@ from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_me
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
-from hadelect.runtime import tls
 from hadelect.runtime.membership import rules_of
+from hadelect.runtime.net import tls
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
 

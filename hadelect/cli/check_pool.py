@@ -28,7 +28,7 @@ from hadelect.config.model import PoolView
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
-from hadelect.runtime.health import Verdict, judge_pool, leaders
+from hadelect.runtime.admin.health import Verdict, judge_pool, leaders
 
 NOTABLE_LAG = 1.0  # Seconds that a copy is behind.
 

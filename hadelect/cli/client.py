@@ -30,7 +30,7 @@ from hadelect.config.values import address
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.health import LEADER, NOBODY_FIT, UNREACHABLE, hold_warning, still_unfit
+from hadelect.runtime.admin.health import LEADER, NOBODY_FIT, UNREACHABLE, hold_warning, still_unfit
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.

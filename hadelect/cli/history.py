@@ -33,8 +33,8 @@ from hadelect.core.effects import Emit
 from hadelect.core.text import change
 from hadelect.core.vocabulary import Role, Term
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest
-from hadelect.runtime.history import FILE, Excerpt, excerpt
-from hadelect.runtime.history import entry_of as change_of
+from hadelect.runtime.telemetry.history import FILE, Excerpt, excerpt
+from hadelect.runtime.telemetry.history import entry_of as change_of
 
 FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # For one piece of a history.

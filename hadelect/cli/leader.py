@@ -66,7 +66,7 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     import asyncio  # noqa: PLC0415 - the law
 
     from hadelect.cli import client  # noqa: PLC0415 - the law
-    from hadelect.runtime import health  # noqa: PLC0415 - the law
+    from hadelect.runtime.admin import health  # noqa: PLC0415 - the law
 
     until = client.boottime() + wait
     while True:

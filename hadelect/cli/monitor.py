@@ -40,10 +40,10 @@ from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.errors import NewerError
+from hadelect.runtime.admin.health import RUNNING, hold_warning
+from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.clock import stamp
-from hadelect.runtime.health import RUNNING, hold_warning
-from hadelect.runtime.history import Excerpt, entry_of
-from hadelect.runtime.status import stamp_of
+from hadelect.runtime.telemetry.history import Excerpt, entry_of
 
 MOST_AT_ONCE = 100  # Failures in one announcement; the next run announces the others.
 MOST_JUDGED = 10_000  # Events, the newest: a second or so.

@@ -37,8 +37,8 @@ from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.runtime.health import UNREACHABLE, Health, Verdict, judge_pool
-from hadelect.runtime.status import explain_dict, status_dict
+from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, judge_pool
+from hadelect.runtime.admin.status import explain_dict, status_dict
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # Of the age on the screen, per second.

@@ -36,7 +36,7 @@ from hadelect.demo.journal import (
     take_over,
 )
 from hadelect.demo.pool import DemoPool
-from hadelect.runtime.health import Verdict, judge_pool
+from hadelect.runtime.admin.health import Verdict, judge_pool
 
 START_SECONDS = 20.0  # Until a member leads, on the slowest machine.
 TAKE_OVER_SECONDS = 10.0  # Ten leases: no member will take over later.

@@ -25,7 +25,7 @@ from typing import Self
 from hadelect.cli.output import Exit, Failure
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import Blow
-from hadelect.runtime.history import FILE, excerpt
+from hadelect.runtime.telemetry.history import FILE, excerpt
 
 EXIT_SECONDS = 10.0  # Within which a member that was hit has ended.
 END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds; after this comes SIGKILL.

@@ -116,7 +116,7 @@ class Source:
 
 
 def event_of(entry: Mapping[str, Any], source: Source) -> Event | None:
-    """`entry` is a line that runtime.history has checked."""
+    """`entry` is a line that runtime.telemetry.history has checked."""
     try:
         at = datetime.fromisoformat(entry["time"]).timestamp() - source.ahead
     except (ValueError, OverflowError):

@@ -42,22 +42,22 @@ from hadelect.replication.state_service import PeerView, StateService, StateSour
 from hadelect.replication.store import Options, Store
 from hadelect.replication.transfer import Downloads, RateLimit, TransferDeps, Uploads
 from hadelect.replication.wire import Members
-from hadelect.runtime import ports, tls, transport
-from hadelect.runtime.http import HttpServer, HttpView
-from hadelect.runtime.log import Log
-from hadelect.runtime.ports import Place, PortError
+from hadelect.runtime.admin.http import HttpServer, HttpView
+from hadelect.runtime.net import ports, tls, transport
+from hadelect.runtime.net.ports import Place, PortError
+from hadelect.runtime.net.tls import Credentials, TlsError, credentials
+from hadelect.runtime.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.runtime.reload import Found as FoundFiles
 from hadelect.runtime.reload import Outcome, Reloader
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
+from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.threads import in_a_thread
-from hadelect.runtime.tls import Credentials, TlsError, credentials
-from hadelect.runtime.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.supervisor.linux import Notifier
 
 # --- The gRPC server ---
 #
 # One server listens on the REPLICATION_LIST port and on the Unix socket. Each call checks where it
-# came in. Calls of other services are counted and dropped (runtime/transport.py).
+# came in. Calls of other services are counted and dropped (runtime/net/transport.py).
 
 MAX_REQUEST = 128 << 10  # Bytes of one received message.
 CALLS = 32  # At once, on one connection.
@@ -71,7 +71,7 @@ def server_options() -> transport.Options:
 def build_server(
     peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
 ) -> grpc.aio.Server:
-    """Made without ports; runtime/ports.py adds them."""
+    """Made without ports; runtime/net/ports.py adds them."""
     server = strict_server(server_options(), lambda: metrics.refused("junk"))
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.

@@ -22,12 +22,12 @@ from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
 from hadelect.replication.wire import NONCE, PROTOCOL, Envelope, Greeting
-from hadelect.runtime import transport
-from hadelect.runtime.fields import ProtocolError
-from hadelect.runtime.log import RateLimited, and_more
-from hadelect.runtime.session import STREAM_ERRORS, HandshakeLimit, StreamEnded, reason
-from hadelect.runtime.tls import Credentials, admits
-from hadelect.runtime.transport import AddressBook, Options, Unresolvable
+from hadelect.runtime.net import transport
+from hadelect.runtime.net.fields import ProtocolError
+from hadelect.runtime.net.session import STREAM_ERRORS, HandshakeLimit, StreamEnded, reason
+from hadelect.runtime.net.tls import Credentials, admits
+from hadelect.runtime.net.transport import AddressBook, Options, Unresolvable
+from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
 #

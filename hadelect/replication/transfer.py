@@ -25,9 +25,9 @@ from hadelect.replication.manifest import BlockRef, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.store import Store
-from hadelect.runtime.fields import ProtocolError, put_version, take_version
-from hadelect.runtime.session import STREAM_ERRORS, reason
-from hadelect.runtime.transport import Unresolvable
+from hadelect.runtime.net.fields import ProtocolError, put_version, take_version
+from hadelect.runtime.net.session import STREAM_ERRORS, reason
+from hadelect.runtime.net.transport import Unresolvable
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #

@@ -31,25 +31,10 @@ from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis,
 from hadelect.pb.control_pb2 import CommandReply, StatusReply
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
-from hadelect.runtime import driver, history, ports, tls
-from hadelect.runtime.collector_ad import CollectorAd
-from hadelect.runtime.control import CommandDeps, Commands, ControlService, Watchers
-from hadelect.runtime.driver import Driver, Pulse, SupervisorPort, World
-from hadelect.runtime.event_log import EventLog, EventReaders
-from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
-from hadelect.runtime.history import HistoryReader
-from hadelect.runtime.http import HttpServer, HttpView, WebView, served
-from hadelect.runtime.lock_file import lock_port
-from hadelect.runtime.membership import difference, file_of, own_rules
-from hadelect.runtime.metrics import Metrics
-from hadelect.runtime.peers import LocalMember, Peers
-from hadelect.runtime.ports import Datagrams, PortError, add_socket
-from hadelect.runtime.readiness import keep_asking
-from hadelect.runtime.recorder import recorder_of
-from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
-from hadelect.runtime.replication_client import client_of
-from hadelect.runtime.startup_checks import Prepared
-from hadelect.runtime.status import (
+from hadelect.runtime import driver
+from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
+from hadelect.runtime.admin.http import HttpServer, HttpView, WebView, served
+from hadelect.runtime.admin.status import (
     Facts,
     explain_dict,
     explain_reply,
@@ -58,9 +43,15 @@ from hadelect.runtime.status import (
     status_dict,
     status_of,
 )
-from hadelect.runtime.threads import in_a_daemon_thread, in_a_thread
-from hadelect.runtime.timeline import PoolHistory
-from hadelect.runtime.transport import (
+from hadelect.runtime.admin.timeline import PoolHistory
+from hadelect.runtime.driver import Driver, Pulse, SupervisorPort, World
+from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
+from hadelect.runtime.lock_file import lock_port
+from hadelect.runtime.membership import difference, file_of, own_rules
+from hadelect.runtime.net import ports, tls
+from hadelect.runtime.net.peers import LocalMember, Peers
+from hadelect.runtime.net.ports import Datagrams, PortError, add_socket
+from hadelect.runtime.net.transport import (
     AddressBook,
     Lookup,
     Resolver,
@@ -68,7 +59,18 @@ from hadelect.runtime.transport import (
     server_options,
     strict_server,
 )
-from hadelect.runtime.wire import Wire
+from hadelect.runtime.net.wire import Wire
+from hadelect.runtime.readiness import keep_asking
+from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
+from hadelect.runtime.replication_client import client_of
+from hadelect.runtime.startup_checks import Prepared
+from hadelect.runtime.telemetry import history
+from hadelect.runtime.telemetry.collector_ad import CollectorAd
+from hadelect.runtime.telemetry.event_log import EventLog, EventReaders
+from hadelect.runtime.telemetry.history import HistoryReader
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.runtime.telemetry.recorder import recorder_of
+from hadelect.runtime.threads import in_a_daemon_thread, in_a_thread
 from hadelect.supervisor.linux import Notifier, set_timer_slack
 from hadelect.supervisor.packets import Body
 
@@ -508,7 +510,7 @@ SERVICES = ("", ELECTION, "hadelect.v1.Control")
 
 
 class Server:
-    """The server without its ports; runtime/ports.py adds them."""
+    """The server without its ports; runtime/net/ports.py adds them."""
 
     def __init__(
         self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics

@@ -16,10 +16,10 @@ from hadelect.config.errors import CHANGED, ConfigError, from_to, printable
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import VARIABLES, Change
 from hadelect.core.frozen import dataclass, replace
-from hadelect.runtime import log
+from hadelect.runtime.net.tls import KeyPair, TlsError, read_and_try
 from hadelect.runtime.supervisor_client import next_program
+from hadelect.runtime.telemetry import log
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
-from hadelect.runtime.tls import KeyPair, TlsError, read_and_try
 from hadelect.supervisor.packets import Body
 
 # --- Which changes a reload may apply ---

@@ -16,13 +16,14 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.vocabulary import Rules
-from hadelect.runtime import history, ports
-from hadelect.runtime.history import History
-from hadelect.runtime.log import Log
 from hadelect.runtime.membership import Membership, in_force, proposed, rules_of, whose
-from hadelect.runtime.ports import Place, PortError
+from hadelect.runtime.net import ports
+from hadelect.runtime.net.ports import Place, PortError
+from hadelect.runtime.net.tls import Credentials, TlsError, credentials
 from hadelect.runtime.store import Store, StoreError
-from hadelect.runtime.tls import Credentials, TlsError, credentials
+from hadelect.runtime.telemetry import history
+from hadelect.runtime.telemetry.history import History
+from hadelect.runtime.telemetry.log import Log
 
 Made = TypeVar("Made")
 PASSING = {

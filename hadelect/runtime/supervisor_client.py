@@ -22,7 +22,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import PLANNED, CommandKind, ControlleeState, Outcome, Term
-from hadelect.runtime.log import OnOutput, OutputReader, readers
+from hadelect.runtime.telemetry.log import OnOutput, OutputReader, readers
 from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence

@@ -9,8 +9,10 @@ from hadelect.core import record
 from hadelect.monitor import memory
 from hadelect.replication import catalog, json_files, switch
 from hadelect.replication import wire as replication_wire
-from hadelect.runtime import history, lock_file, replication_client, wire
+from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
+from hadelect.runtime.net import wire
+from hadelect.runtime.telemetry import history
 from hadelect.supervisor import death_notice, previous_run, state_lock
 
 HERE = Path(__file__).parent

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from hadelect.cli.history import HistorySource
 from hadelect.config.model import Config
-from hadelect.runtime.history import Excerpt, History, excerpt
+from hadelect.runtime.telemetry.history import Excerpt, History, excerpt
 from tests.runtime.members import led, pool_of
 
 SAMPLE = Path(__file__).with_name("history-1")

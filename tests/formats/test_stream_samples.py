@@ -24,8 +24,8 @@ from hadelect.replication.peers import (
     read_word,
     transcript,
 )
-from hadelect.runtime.session import StreamEnded
-from hadelect.runtime.wire import Wire
+from hadelect.runtime.net.session import StreamEnded
+from hadelect.runtime.net.wire import Wire
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
 from tests.replication.daemons import Running, pool, until

@@ -153,11 +153,11 @@ MISFITS = (
     ),
     Mutant(
         "whoever comes last has the name",
-        "runtime/peers.py",
+        "runtime/net/peers.py",
         "        if not isinstance(message, Hello) or message.life == self.life:\n",
         "        if message:\n",
         "a second daemon under the leader's name cuts the leader off",
-        test("runtime/test_peers.py::test_who_is_heard_keeps_its_name"),
+        test("runtime/net/test_peers.py::test_who_is_heard_keeps_its_name"),
     ),
     Mutant(
         "a majority does not mind a leader in mode none",

@@ -27,8 +27,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome, Role, Term
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.member import Member, MemberDeps
+from hadelect.runtime.net.transport import Lookup, lookup
 from hadelect.runtime.startup_checks import prepare
-from hadelect.runtime.transport import Lookup, lookup
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 from tests.configs import config_in

@@ -14,14 +14,14 @@ from hadelect.core.events import Received, Tick
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.record import Foreign, Head, Line, decode_line, encode_line, stepped
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.runtime.history import entry_of, excerpt
-from hadelect.runtime.recorder import Flight, Unreadable
 from hadelect.runtime.store import FILE, Memory, Store, StoreError, Voters
+from hadelect.runtime.telemetry.history import entry_of, excerpt
+from hadelect.runtime.telemetry.recorder import Flight, Unreadable
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import SLOT_BYTES, SLOTS, Slot
 from tests.core.member import A, say_alive
 from tests.runtime.damage import SOON, any_bytes
-from tests.runtime.test_wire import NAMES
+from tests.runtime.net.test_wire import NAMES
 
 # --- the store -----------------------------------------------------------------------------------
 

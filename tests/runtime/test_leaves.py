@@ -25,10 +25,10 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.event_log import EventLog, EventReaders
-from hadelect.runtime.history import History
-from hadelect.runtime.log import QUEUED, Log, opened
-from hadelect.runtime.metrics import Metrics
+from hadelect.runtime.telemetry.event_log import EventLog, EventReaders
+from hadelect.runtime.telemetry.history import History
+from hadelect.runtime.telemetry.log import QUEUED, Log, opened
+from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.supervisor.linux import Notifier
 from tests.processes import until
 

@@ -28,7 +28,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime import control
+from hadelect.runtime.admin import control
 from tests.configs import replicating
 from tests.runtime.members import DEADLINE, Running, agreed, led, pool_of, until
 

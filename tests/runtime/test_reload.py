@@ -22,11 +22,11 @@ from hadelect.core.vocabulary import CommandKind, Role
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import reload as reload_module
-from hadelect.runtime.status import status_dict
+from hadelect.runtime.admin.status import status_dict
 from tests.certificates import certify
 from tests.runtime.members import LONG, Running, addresses, config_of, led, pool_of, until
+from tests.runtime.net.test_tls import spoiled
 from tests.runtime.test_member import get, unix
-from tests.runtime.test_tls import spoiled
 
 
 def written(config: Config, **texts: str) -> Config:

@@ -21,8 +21,8 @@ from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Outcome, Role, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client
-from hadelect.runtime.metrics import ReplicaMetrics
 from hadelect.runtime.replication_client import ClientDeps, ReplicationClient, put_told
+from hadelect.runtime.telemetry.metrics import ReplicaMetrics
 from tests.core.member import A, B, C, leader_of, rules_of
 
 RULES = replace(rules_of(), replicates=True)

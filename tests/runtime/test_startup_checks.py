@@ -11,10 +11,11 @@ from hadelect.config.model import Address, LogSpec, TlsSpec
 from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Term
-from hadelect.runtime import ports, store
+from hadelect.runtime import store
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.membership import reset, whose
-from hadelect.runtime.ports import ANY, Place, PortError, place_of
+from hadelect.runtime.net import ports
+from hadelect.runtime.net.ports import ANY, Place, PortError, place_of
 from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
 from hadelect.runtime.store import LastWrite
 from hadelect.supervisor import double_slot_file

@@ -25,7 +25,7 @@ SUPERVISOR = (
     ("supervisor.init", "Init", "_stop", "init stops"),
 )
 DAEMON = (
-    ("runtime.ports", "Datagrams", "datagram_received", "datagram"),
+    ("runtime.net.ports", "Datagrams", "datagram_received", "datagram"),
     ("runtime.store", "Store", "persist", "persist"),
     ("runtime.store", "Store", "_write", "write"),
     ("runtime.driver", "Driver", "_written_elsewhere", "written"),

@@ -1,0 +1,695 @@
+"""The Control service: watchers of the pool, and operators' commands."""
+
+import asyncio
+import contextlib
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from hadelect.config.errors import Refused, printable
+from hadelect.config.values import address
+from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
+from hadelect.core.frozen import dataclass
+from hadelect.core.queries import reached, unfit_because
+from hadelect.core.replica_gate import lacks_daemon
+from hadelect.core.resign import MOST_SAID
+from hadelect.core.state import PeerView, State
+from hadelect.core.text import held, stranger
+from hadelect.core.versions import Replica
+from hadelect.core.vocabulary import Hold, Millis, Name, Role, Rules, Term
+from hadelect.pb.control_pb2 import (
+    ChangeMembersRequest,
+    CommandReply,
+    DrainRequest,
+    ExplainReply,
+    ExplainRequest,
+    HandoverRequest,
+    HistoryReply,
+    HistoryRequest,
+    HoldRequest,
+    ReloadedVariable,
+    ReloadReply,
+    ReloadRequest,
+    RestartRequest,
+    RetryRequest,
+    StatusReply,
+    StatusRequest,
+)
+from hadelect.pb.control_pb2_grpc import ControlServicer
+from hadelect.pb.election_pb2 import OperateRequest
+from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
+from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.net import transport
+from hadelect.runtime.net.session import reason
+from hadelect.runtime.net.tls import Credentials, admits
+from hadelect.runtime.net.transport import AddressBook, Unresolvable
+from hadelect.runtime.net.wire import PROTOCOL, Wire
+from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.telemetry.history import Busy, HistoryReader
+
+# --- Watchers get the status at once and after every change, and must never delay an Alive ---
+#
+# Law 1: the number of watchers is limited.
+# Law 2: one reply is made per change, for all. After every BATCH watchers the loop runs other work.
+# Law 3: a slow watcher misses outdated replies, and delays nobody.
+
+MOST_WATCHERS = 1024
+BATCH = 64
+
+
+class TooManyWatchers(Exception):
+    """There is no room for one more."""
+
+
+class Watcher:
+    """One watcher: holds the newest reply it has not read."""
+
+    def __init__(self, first: StatusReply) -> None:
+        self._news: StatusReply | None = first
+        self._wanted: asyncio.Future[None] | None = None
+
+    def tell(self, reply: StatusReply) -> None:
+        self._news = reply
+        if self._wanted is not None and not self._wanted.done():
+            self._wanted.set_result(None)
+
+    async def next(self) -> StatusReply:
+        while self._news is None:
+            self._wanted = asyncio.get_running_loop().create_future()
+            await self._wanted
+        news, self._news = self._news, None
+        return news
+
+
+class Watchers(Observer):
+    """All watchers. Tells them when a step has changed something that they can see."""
+
+    def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
+        self.rules = rules
+        self._reply = reply
+        self._watching: dict[int, Watcher] = {}
+        self._next = 0
+        self._changed = False
+        self._telling: asyncio.Task[None] | None = None
+
+    def __len__(self) -> int:
+        return len(self._watching)
+
+    def take(self) -> tuple[int, Watcher]:
+        """Raises TooManyWatchers."""
+        if len(self._watching) >= MOST_WATCHERS:
+            raise TooManyWatchers(
+                f"{MOST_WATCHERS} watchers are served already; ask another member, or try later"
+            )
+        self._next += 1
+        watcher = Watcher(self._reply())
+        self._watching[self._next] = watcher
+        return self._next, watcher
+
+    def leave(self, number: int) -> None:
+        self._watching.pop(number, None)
+
+    def stepped(self, old: State, new: State) -> None:
+        if not self._watching or self._visible(old) == self._visible(new):
+            return
+        self._changed = True
+        if self._telling is None or self._telling.done():
+            self._telling = asyncio.get_running_loop().create_task(self._tell_all())
+
+    async def _tell_all(self) -> None:
+        while self._changed:
+            self._changed = False
+            reply = self._reply()
+            for told, watcher in enumerate(list(self._watching.values()), start=1):
+                watcher.tell(reply)
+                if told % BATCH == 0:
+                    await asyncio.sleep(0)
+
+    def _visible(self, state: State) -> object:
+        """Everything whose change is worth a new reply. Times that only pass are left out."""
+        return (
+            state.role,
+            state.term,
+            state.leader,
+            state.controllee,
+            state.record.drained_because if state.record.drained else None,
+            unfit_because(self.rules, state),
+            (state.check.failures, state.check.because),
+            _copy(state.replica),
+            reached(self.rules, state, state.now),
+            tuple(_said(peer) for peer in state.peers),
+        )
+
+
+def _said(peer: PeerView) -> object:
+    said = peer.standing
+    if said is None:
+        return (peer.version, peer.refused_because)
+    return (
+        peer.version,
+        peer.refused_because,
+        said.role,
+        said.term,
+        said.leader,
+        said.mute,
+        said.fit,
+        said.unfit_because,
+        said.drained,
+        said.controllee,
+        _copy(said.replica),
+    )
+
+
+def _copy(replica: Replica | None) -> object:
+    """Without the lag, which changes all the time."""
+    return replica and (replica.version, replica.ready, replica.problem)
+
+
+# --- Operators' commands: carried out here, or forwarded to the right member ---
+#
+# Law 1: a command is forwarded only once. A member that gets one from another member obeys or
+#        refuses; it forwards nothing.
+# Law 2: every command is answered in limited time, with what was done or why not.
+
+OPERATE = "/hadelect.v1.Election/Operate"
+FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
+MAX_WAIT = 3600.0
+RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replication daemon.
+MAX_REASON = 500
+LEASE = "HAD_LEASE_DURATION"
+AGREE_SECONDS = 2.0
+HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
+
+
+@dataclass(frozen=True, slots=True)
+class CommandDeps:
+    """Dependencies of the operators' commands."""
+
+    driver: Driver
+    wire: Wire
+    book: AddressBook
+    tls: Credentials | None
+    status: Callable[[], StatusReply]
+    patience: Callable[[], float]  # Seconds for a handover when the operator names none.
+    reload: Callable[[str], Awaitable[Outcome]]
+
+
+class Commands:
+    def __init__(self, deps: CommandDeps) -> None:
+        self._deps = deps
+        self._driver = deps.driver
+        self.me = deps.driver.rules.me
+
+    @property
+    def _rules(self) -> Rules:
+        return self._driver.rules
+
+    def status(self) -> StatusReply:
+        return self._deps.status()
+
+    def explain(self, member: str) -> ExplainReply | None:
+        """Explain this member or a peer; None if `member` is not in the pool."""
+        name = Name(member or self.me)
+        if name not in self._rules.voters and name != self.me:
+            return None
+        return explain_reply(self._rules, self._driver.state, name, self._driver.now)
+
+    # --- asked by an operator ------------------------------------------------------------------
+
+    async def handover(self, request: HandoverRequest) -> CommandReply:
+        state = self._driver.state
+        if state.role is Role.LEADER:
+            return await self._hand_over(request)
+        if state.leader is None or not leads_or_follows(state, self._driver.now):
+            return self._reply(False, self._no_leader())
+        forwarded = OperateRequest(handover=request)
+        return await self._forward(state.leader, forwarded, self._wait(request))
+
+    async def drain(self, request: DrainRequest) -> CommandReply:
+        if request.member in ("", self.me):
+            return await self._drain(request)
+        return await self._forward_to(request.member, OperateRequest(drain=request))
+
+    async def retry(self, request: RetryRequest) -> CommandReply:
+        if request.member in ("", self.me):
+            return await self._retry(request)
+        return await self._forward_to(request.member, OperateRequest(retry=request))
+
+    async def restart(self, request: RestartRequest) -> CommandReply:
+        state, to = self._driver.state, request.member or self._driver.state.leader
+        if to == self.me:
+            return await self._restart(request)
+        if not to or not leads_or_follows(state, self._driver.now):
+            return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
+        return await self._forward_to(to, OperateRequest(restart=request), self._wait(request))
+
+    async def change_members(self, request: ChangeMembersRequest) -> CommandReply:
+        state = self._driver.state
+        if request.lost or state.role is Role.LEADER:
+            return await self._change_members(request)
+        if state.leader is None or not leads_or_follows(state, self._driver.now):
+            return self._reply(False, self._no_leader())
+        forwarded = OperateRequest(change_members=request)
+        return await self._forward(state.leader, forwarded, self._deps.patience())
+
+    async def hold(self, request: HoldRequest) -> CommandReply:
+        state = self._driver.state
+        if request.lost or state.role is Role.LEADER:
+            return await self._hold(request)
+        if state.leader is None or not leads_or_follows(state, self._driver.now):
+            lost = held_in_words(self._rules, state, self._driver.now)
+            return self._reply(False, lost or self._no_leader())
+        forwarded = OperateRequest(hold=request)
+        return await self._forward(state.leader, forwarded, self._deps.patience())
+
+    def _no_leader(self) -> str:
+        if not self._rules.is_voter:
+            return f"{self.me} is no member of this pool: type this on a member"
+        return "there is no leader that could do it; see `hadelect status`"
+
+    async def _forward_to(
+        self, member: str, request: OperateRequest, wait: float | None = None
+    ) -> CommandReply:
+        if member not in self._rules.voters:
+            return self._reply(False, stranger(member))
+        return await self._forward(Name(member), request, wait or self._deps.patience())
+
+    # --- asked by another member ---------------------------------------------------------------
+
+    async def operate(self, request: OperateRequest, context: Any) -> CommandReply:
+        """Serve the Operate call of the Election service."""
+        refusal = self._stranger(request, context)
+        if refusal:
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
+        match request.WhichOneof("command"):
+            case "handover":
+                return await self._hand_over(request.handover)
+            case "drain" if request.drain.member in ("", self.me):
+                return await self._drain(request.drain)
+            case "retry" if request.retry.member in ("", self.me):
+                return await self._retry(request.retry)
+            case "restart":
+                return await self._restart(request.restart)
+            case "change_members" if not request.change_members.lost:
+                return await self._change_members(request.change_members)
+            case "hold" if not request.hold.lost:
+                return await self._hold(request.hold)
+            case _:
+                return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
+
+    def _stranger(self, request: OperateRequest, context: Any) -> str:
+        """Why this caller may not forward commands; "" = it may."""
+        if not transport.caller(context):
+            return "members come by TCP"
+        if request.protocol != PROTOCOL or request.pool != self._rules.identity.pool:
+            return "another pool or protocol: compare `hadelect status` of both"
+        if request.sender not in self._rules.others:
+            return stranger(request.sender[:255])
+        if self._deps.tls is None:
+            return ""
+        names = transport.certified_names(context.auth_context())
+        host = self._deps.book.host(Name(request.sender))
+        return "" if admits(names, host) else f"its certificate is not for {host}"
+
+    # --- carried out here ----------------------------------------------------------------------
+
+    async def _hand_over(self, request: HandoverRequest) -> CommandReply:
+        because = _because(request.reason, request.operator, "handover")
+        wait = self._wait(request)
+
+        def event(number: int) -> Handover:
+            to = Name(request.to) if request.to else None
+            return Handover(number, to, because, request.force, request.dry_run)
+
+        before = self._driver.state.term
+        try:
+            async with asyncio.timeout(wait):
+                if not request.force:
+                    await self._daemons(Name(request.to) if request.to else None, wait)
+                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+                if not answer.ok or request.dry_run:
+                    return self._reply(answer.ok, answer.text)
+                state = await self._driver.until(lambda s: self._taken_over(s, before))
+        except TimeoutError:
+            return self._late(wait)
+        moved = state.leader != self._rules.me and request.to in {"", state.leader}
+        return self._reply(moved, f"{state.leader} leads term {state.term}")
+
+    async def _daemons(self, to: Name | None, wait: float) -> None:
+        """Before a planned move, wait for a replication daemon that has just been restarted.
+        Otherwise the move would be refused.
+        """
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
+                await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
+
+    def _taken_over(self, state: State, before: int) -> bool:
+        return state.term > before and leads_or_follows(state, state.now)
+
+    async def _drain(self, request: DrainRequest) -> CommandReply:
+        because = _because(request.reason, request.operator, "no reason given")
+
+        def event(number: int) -> Drain:
+            return Drain(number, not request.undrain, because, request.force)
+
+        patience = self._deps.patience()
+        try:
+            async with asyncio.timeout(patience):
+                if not (request.undrain or request.force):
+                    await self._daemons(None, patience)
+                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+        except TimeoutError:
+            return self._late(patience)
+        return self._reply(answer.ok, answer.text)
+
+    async def _retry(self, request: RetryRequest) -> CommandReply:
+        """What was repaired may be the configuration: it is read first."""
+        because = _because(request.reason, request.operator, "no reason given")
+        operator = request.operator[:MAX_REASON]
+        read = await self._deps.reload(operator)
+        if read.problems:
+            return self._reply(
+                False, f"its configuration has a mistake: {'; '.join(read.problems)}"
+            )
+        answer = await self._driver.ask(lambda number: Retry(number, because), operator)
+        return self._reply(answer.ok, answer.text)
+
+    async def _restart(self, request: RestartRequest) -> CommandReply:
+        """Reply when the controllee runs again, or when this member gives up its place."""
+        because = _because(request.reason, request.operator, "no reason given")
+        operator, wait = request.operator[:MAX_REASON], self._wait(request)
+        try:
+            async with asyncio.timeout(wait):
+                answer = await self._driver.ask(lambda number: Restart(number, because), operator)
+                if not answer.ok:
+                    return self._reply(answer.ok, answer.text)
+                state = await self._driver.until(restarted)
+        except TimeoutError:
+            return self._late(wait)
+        name = self._rules.identity.controllee
+        if state.leading is None or state.leaving:
+            why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
+            return self._reply(False, f"{name} does not run on {self.me} again: {why}")
+        return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
+
+    async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
+        because = _because(request.reason, request.operator, "no reason given")
+        patience = self._deps.patience()
+
+        def event(number: int) -> ChangePool | ForcePool:
+            if request.lost:
+                return ForcePool(number, tuple(map(Name, request.lost)), because)
+            members = tuple(map(Name, request.members))
+            witnesses = tuple(map(Name, request.witnesses))
+            seen = (Term(request.seen_term), request.seen_number)
+            lease = Millis(round(request.lease_seconds * 1000))
+            options = (lease, request.force, request.dry_run)
+            return ChangePool(number, members, witnesses, because, seen, *options)
+
+        try:
+            for name in (*request.members, *request.witnesses):
+                address(name)
+            async with asyncio.timeout(patience):
+                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+        except Refused as refused:
+            return self._reply(False, str(refused))
+        except TimeoutError:
+            return self._late(patience)
+        return self._reply(answer.ok, answer.text)
+
+    async def _hold(self, request: HoldRequest) -> CommandReply:
+        because = _because(request.reason, request.operator, "no reason given")
+        patience, now = self._deps.patience(), int(time.time())
+        wanted = None
+        if request.begin:
+            until = now + request.seconds if request.seconds else 0
+            wanted = Hold(self._rules.me, request.untouched, because[:MOST_SAID], now, until)
+        lost = Name(request.lost) if request.lost else None
+        try:
+            async with asyncio.timeout(patience):
+                answer = await self._driver.ask(
+                    lambda number: HoldPool(number, wanted, because, lost),
+                    request.operator[:MAX_REASON],
+                )
+        except TimeoutError:
+            return self._late(patience)
+        if not answer.ok or lost:
+            return self._reply(answer.ok, answer.text)
+        with contextlib.suppress(TimeoutError):  # So that they may take over, or lead, at once.
+            async with asyncio.timeout(AGREE_SECONDS):
+                await self._driver.until(self._all_know)
+        silent = self._silent()
+        words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
+        done = held(wanted) if wanted else "others may lead again"
+        return self._reply(True, done + words)
+
+    def _all_know(self, state: State) -> bool:
+        """Whether all that are there have said that they know the configuration that we have."""
+        config, there = state.record.config, reached(self._rules, state, self._driver.now)
+        said = [peer.standing for peer in state.peers if peer.name in there]
+        return config is not None and all(one and one.config == config.id for one in said)
+
+    def _silent(self) -> list[Name]:
+        state = self._driver.state
+        there = reached(self._rules, state, self._driver.now)
+        return [name for name in self._rules.others if name not in there]
+
+    async def end_hold_in_time(self) -> None:
+        """The holder ends a hold that was to last so long. What is refused is asked again."""
+        while True:
+            await asyncio.sleep(HOLD_SECONDS)
+            hold = self._rules.hold
+            leads = self._rules.holds and self._driver.state.leading is not None
+            if hold and leads and 0 < hold.until <= time.time():
+                await self._hold(HoldRequest(reason="its time is over"))
+
+    async def agree_on_lease(self, reply: ReloadReply) -> None:
+        """A changed lease holds once the pool has agreed on it: say whether it has."""
+        lease = next((item for item in reply.variables if item.name == LEASE), None)
+        if lease is None or self._driver.state.record.config is None:
+            return
+        wanted = self._driver.own.lease_ms
+
+        def is_agreed(state: State) -> bool:
+            config = state.record.config
+            return config is not None and not config.before and config.now.lease_ms == wanted
+
+        try:
+            async with asyncio.timeout(AGREE_SECONDS):
+                state = await self._driver.until(is_agreed)
+        except TimeoutError:
+            lease.outcome = "proposed"
+            lease.remedy = "the pool has not agreed yet; see `hadelect member list`"
+            return
+        config = state.record.config
+        assert config is not None
+        others = [
+            peer for peer in state.peers if peer.standing and peer.standing.config == config.id
+        ]
+        lease.remedy = f"agreed by {len(others) + 1} of {len(config.now.voters)}"
+
+    # --- forwarding ----------------------------------------------------------------------------
+
+    async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
+        wire, rules = self._deps.wire, self._rules
+        request.pool, request.sender = rules.identity.pool, self.me
+        request.protocol, request.identity_digest = PROTOCOL, wire.digest
+        book = self._deps.book
+        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
+        try:
+            endpoint = book.endpoint(to) or await book.refresh(to, FORWARD_SLACK)
+            host = book.host(to)
+            async with transport.dial(endpoint, host, options, self._deps.tls) as channel:
+                call = channel.unary_unary(
+                    OPERATE,
+                    request_serializer=OperateRequest.SerializeToString,
+                    response_deserializer=CommandReply.FromString,
+                )
+                reply: CommandReply = await call(request, timeout=wait + FORWARD_SLACK)
+        except (grpc.aio.AioRpcError, Unresolvable) as error:
+            return self._reply(False, f"{to} could not be asked: {reason(error)}")
+        return reply
+
+    def _wait(self, request: HandoverRequest | RestartRequest) -> float:
+        asked = request.wait_seconds
+        return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
+
+    def _late(self, waited: float) -> CommandReply:
+        reply = self._reply(False, f"not over after {waited:g} s, it goes on: see `status`")
+        reply.late = True
+        return reply
+
+    def _reply(self, ok: bool, text: str) -> CommandReply:
+        state = self._driver.state
+        now = self._driver.now
+        leader = state.leader if leads_or_follows(state, now) else None
+        paused = held_in_words(self._rules, state, now)
+        return CommandReply(ok=ok, text=text, leader=leader or "", paused=paused)
+
+
+def _because(why: str, operator: str, otherwise: str) -> str:
+    """The reason for the history: shortened and printable."""
+    said = (why or otherwise)[:MAX_REASON]
+    words = f"{said} ({operator[:100]})" if operator else said
+    return printable(words)
+
+
+# --- The Control service: anybody may read; commands come only through the Unix socket ---
+#
+# Law 1: over TCP no command is accepted; the refusal names the remedy.
+# Law 2: a command for another member is forwarded to it, once.
+# Law 3: a history reply takes memory until the caller has read it. So only few are sent over TCP at
+#        a time.
+
+RELOAD_SECONDS = PATIENCE_SECONDS + 1
+HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
+
+
+class ControlService(ControlServicer):
+    def __init__(
+        self,
+        commands: Commands,
+        watchers: Watchers,
+        archive: HistoryReader,
+        reload: Callable[[str], Awaitable[Outcome]],
+    ) -> None:
+        self._reload = reload
+        self._commands = commands
+        self._watchers = watchers
+        self._archive = archive
+        self._histories = Counter[str]()  # History replies on their way, by address.
+
+    async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
+        return self._commands.status()
+
+    async def Watch(  # noqa: N802
+        self, request: StatusRequest, context: Any
+    ) -> AsyncIterator[StatusReply]:
+        try:
+            number, watcher = self._watchers.take()
+        except TooManyWatchers as full:
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, str(full))
+            return
+        try:
+            while True:
+                yield await watcher.next()
+        finally:
+            self._watchers.leave(number)
+
+    async def Explain(self, request: ExplainRequest, context: Any) -> ExplainReply:  # noqa: N802
+        reply = self._commands.explain(request.member)
+        if reply is None:
+            words = stranger(request.member[:255] or self._commands.me)
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
+            raise AssertionError  # Not reached: abort raises.
+        return reply
+
+    async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
+        try:
+            self._count_history(context)
+            found = await self._archive.read(request.cursor, request.since)
+        except (Busy, OSError) as error:
+            code = grpc.StatusCode.RESOURCE_EXHAUSTED
+            await context.abort(code, f"the history cannot be read now: {error}")
+            raise AssertionError from error  # Not reached: abort raises.
+        return HistoryReply(
+            member=self._commands.me,
+            lines=found.lines,
+            cursor=found.cursor,
+            more=found.more,
+            damaged=found.damaged,
+            half_written=found.half_written,
+            wall_clock=time.time(),
+        )
+
+    def _count_history(self, context: Any) -> None:
+        """Count this reply until it has arrived or the caller is gone. Raises Busy."""
+        if is_local(context):
+            return
+        address = transport.caller(context)
+        if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
+            raise Busy("too many are reading it; try again, or on that host")
+        self._histories[address] += 1
+
+        def over(_: object) -> None:
+            self._histories -= Counter([address])  # This also removes an address without replies.
+
+        context.add_done_callback(over)
+
+    async def Handover(self, request: HandoverRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.handover(request)
+
+    async def Drain(self, request: DrainRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.drain(request)
+
+    async def Retry(self, request: RetryRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.retry(request)
+
+    async def ChangeMembers(  # noqa: N802
+        self, request: ChangeMembersRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.change_members(request)
+
+    async def Hold(self, request: HoldRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.hold(request)
+
+    async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.restart(request)
+
+    async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
+        await self._require_socket(context)
+        try:
+            async with asyncio.timeout(RELOAD_SECONDS):
+                reply = reply_of(await self._reload(request.operator))
+        except TimeoutError:
+            hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
+            return ReloadReply(ok=False, problems=[hangs])
+        await self._commands.agree_on_lease(reply)
+        return reply
+
+    async def _require_socket(self, context: Any) -> None:
+        if not is_local(context):
+            await context.abort(
+                grpc.StatusCode.PERMISSION_DENIED,
+                "commands are taken on the Unix socket only (HAD_CONTROL_SOCKET); give this one on"
+                f" the host of {self._commands.me}, as a user who may write that socket",
+            )
+
+
+def restarted(state: State) -> bool:
+    """Whether a restart that an operator asked for is over, well or not."""
+    return state.leading is None or state.leaving is not None or not state.leading.restarting
+
+
+def is_local(context: Any) -> bool:
+    """Whether the caller came through the Unix socket."""
+    return str(context.peer()).startswith("unix:")
+
+
+def reply_of(told: Outcome) -> ReloadReply:
+    variables = [
+        ReloadedVariable(
+            name=item.name,
+            old=item.old,
+            new=item.new,
+            outcome=outcome(item.change),
+            remedy=remedy(item.change).lstrip(": "),
+        )
+        for item in told.differences
+    ]
+    return ReloadReply(
+        ok=not told.problems,
+        variables=variables,
+        problems=told.problems,
+        warnings=told.warnings,
+    )

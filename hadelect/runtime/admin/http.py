@@ -1,0 +1,259 @@
+"""HTTP for load balancers, probes, Prometheus and people.
+
+Law: threads of their own answer requests, from snapshots. /health says whether the event loop
+     advances, not whether a thread can answer.
+"""
+
+import contextlib
+import errno
+import json
+import socket
+import socketserver
+import threading
+import time
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any, TypeVar
+
+from hadelect.config.errors import printable
+from hadelect.config.model import Config
+from hadelect.core.frozen import dataclass
+from hadelect.runtime.admin import web_page
+from hadelect.runtime.net.ports import PortError
+from hadelect.supervisor.linux import SHORTAGE_ERRNOS
+
+Made = TypeVar("Made")
+TIMEOUT_SECONDS = 5.0  # A client that sends nothing is disconnected.
+MAX_CLIENTS = 64
+SHORT_SECONDS = 0.1
+MOST_UNREAD = 100_000  # Bytes of a request that is refused.
+METHODS = "GET, HEAD, OPTIONS"
+
+
+@dataclass(frozen=True, slots=True)
+class WebView:
+    """What the web page asks for besides the status."""
+
+    explain: Callable[[], dict[str, Any]]
+    timeline: Callable[[], dict[str, Any]]  # May take seconds: it asks other members.
+
+
+@dataclass(frozen=True, slots=True)
+class HttpView:
+    """The functions that provide the content of the pages; each reads a snapshot."""
+
+    leads: Callable[[], bool]  # This member leads and its controllee runs.
+    alive: Callable[[], bool]  # The event loop advances.
+    ready: Callable[[], bool]  # The member takes part in the election.
+    status: Callable[[], dict[str, Any]]
+    page: Callable[[], str]
+    metrics: Callable[[], bytes]
+    web: WebView | None = None  # None: people get the plain text only.
+
+
+class Server(ThreadingHTTPServer):
+    """Limits the number of threads, so that many clients cannot starve the daemon. One client too
+    many replaces the oldest, so that nobody can block the others.
+    """
+
+    daemon_threads = True
+    allow_reuse_address = True
+    request_queue_size = MAX_CLIENTS
+
+    def __init__(self, address: tuple[str, int], view: HttpView) -> None:
+        self.view = view
+        self._room = threading.BoundedSemaphore(MAX_CLIENTS)
+        self._clients: dict[socket.socket, None] = {}  # The oldest first.
+        # Pages are made one at a time, so that many clients do not slow the event loop.
+        self.turn = threading.Lock()
+        self._everywhere = not address[0] and socket.has_dualstack_ipv6()
+        if self._everywhere or ":" in address[0]:
+            self.address_family = socket.AF_INET6
+        super().__init__(address, Pages)
+
+    def get_request(self) -> Any:
+        try:
+            return super().get_request()
+        except OSError as error:
+            if (
+                error.errno in SHORTAGE_ERRNOS
+            ):  # Otherwise accept fails again and again, at full speed.
+                time.sleep(SHORT_SECONDS)
+            raise
+
+    def server_bind(self) -> None:
+        """Skip the base class's look-up of this host's name: a resolver may hang."""
+        if self._everywhere:
+            self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        socketserver.TCPServer.server_bind(self)
+        self.server_name, self.server_port = self.server_address[:2]  # type: ignore[assignment]
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        if not self._room.acquire(blocking=False):
+            self._end_oldest()
+            if not self._room.acquire(timeout=1):
+                self.shutdown_request(request)
+                return
+        self._clients[request] = None
+        try:
+            super().process_request(request, client_address)
+        except BaseException:  # No thread can be started.
+            self._leave(request)
+            raise
+
+    def process_request_thread(self, request: Any, client_address: Any) -> None:
+        try:
+            super().process_request_thread(request, client_address)
+        finally:
+            self._leave(request)
+
+    def _leave(self, request: socket.socket) -> None:
+        self._clients.pop(request, None)
+        self._room.release()
+
+    def _end_oldest(self) -> None:
+        for client in list(self._clients)[:1]:
+            with contextlib.suppress(OSError):  # The client has just left.
+                client.shutdown(socket.SHUT_RDWR)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Ignore a client that goes away."""
+
+
+class Pages(BaseHTTPRequestHandler):
+    server: Server
+    timeout = TIMEOUT_SECONDS
+    protocol_version = "HTTP/1.1"
+    # Headers and body leave together and at once. Otherwise, on a kept connection, the body would
+    # wait for the client's delayed acknowledgement of the headers: 40 ms.
+    wbufsize = -1
+    disable_nagle_algorithm = True
+
+    def do_GET(self) -> None:
+        view = self.server.view
+        match self.path.partition("?")[0]:
+            case "/leader":
+                self._yes_or_no(view.leads(), "leader\n", "not the leader\n")
+            case "/health":
+                self._yes_or_no(view.alive(), "alive\n", "the loop does not advance\n")
+            case "/ready":
+                self._yes_or_no(view.ready(), "ready\n", "not taking part yet\n")
+            case "/metrics":
+                kind = "text/plain; version=0.0.4; charset=utf-8"
+                self._answer(200, kind, self._made(view.metrics))
+            case "/status.json":
+                self._json(self._made(view.status))
+            case "/explain.json" if view.web:
+                self._json(self._made(view.web.explain))
+            case "/timeline.json" if view.web:
+                self._json(view.web.timeline())  # It waits for other members: nobody waits for it.
+            case "/":
+                self._page(view)
+            case _:
+                more = "/explain.json /timeline.json " if view.web else ""
+                known = f"/leader /health /ready /metrics /status.json {more}/\n"
+                self._answer(404, "text/plain; charset=utf-8", f"there is: {known}".encode())
+
+    do_HEAD = do_GET  # noqa: N815 - the base class asks for this name
+    do_OPTIONS = do_GET  # noqa: N815 - the same. HAProxy's usual check asks with this method.
+
+    def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
+        """Answer other methods with 405; the base class would answer 501."""
+        if code != HTTPStatus.NOT_IMPLEMENTED:
+            super().send_error(code, message, explain)
+            return
+        # A connection that is closed while something is unread takes the answer with it.
+        length = self.headers.get("Content-Length", "")
+        if length.isdecimal() and len(length) < len(str(MOST_UNREAD)):
+            self.rfile.read(int(length))
+        body = f"use {METHODS}\n".encode()
+        headers = {"Allow": METHODS, "Connection": "close"}
+        self._answer(405, "text/plain; charset=utf-8", body, headers)
+
+    def _page(self, view: HttpView) -> None:
+        """Browsers get the web page, anybody else the text."""
+        lines = self._made(view.page).split("\n")
+        text = "\n".join(map(printable, lines))  # curl may show it on a terminal.
+        if view.web and web_page.is_wanted(self.headers.get("Accept", "")):
+            headers = {"Content-Security-Policy": web_page.POLICY, "Vary": "Accept"}
+            body = web_page.page(text).encode()
+            self._answer(200, "text/html; charset=utf-8", body, headers)
+        else:
+            self._answer(200, "text/plain; charset=utf-8", text.encode())
+
+    def _json(self, value: dict[str, Any]) -> None:
+        self._answer(200, "application/json", json.dumps(value).encode())
+
+    def _made(self, make: Callable[[], Made]) -> Made:
+        with self.server.turn:
+            return make()
+
+    def _yes_or_no(self, yes: bool, word: str, otherwise: str) -> None:
+        body = (word if yes else otherwise).encode()
+        self._answer(200 if yes else 503, "text/plain; charset=utf-8", body)
+
+    def _answer(
+        self, code: int, kind: str, body: bytes, headers: Mapping[str, str] | None = None
+    ) -> None:
+        if self.command == "OPTIONS":
+            body = b""
+        self.send_response(code)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Cache-Control", "no-store")
+        for name, value in (headers or {}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
+        """Log nothing: a request changes nothing."""
+
+
+class HttpServer:
+    """Serves until it is closed. Raises OSError if the address cannot be used."""
+
+    def __init__(self, address: tuple[str, int], view: HttpView) -> None:
+        self._server = Server(address, view)
+        self._closing = False
+        self._thread = threading.Thread(target=self._serve, name="http", daemon=True)
+        self._thread.start()
+
+    def _serve(self) -> None:
+        """Unlike serve_forever, this does not check twice a second whether it should end."""
+        while not self._closing:
+            self._server.handle_request()
+
+    @property
+    def port(self) -> int:
+        return int(self._server.server_address[1])
+
+    def close(self) -> None:
+        self._closing = True
+        self._server.socket.shutdown(socket.SHUT_RDWR)  # Ends the wait for a request.
+        self._thread.join()
+        self._server.server_close()
+
+
+def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpServer | None:
+    """Start the server at HAD_HTTP_ADDRESS; None = off. Raises PortError.
+
+    If the default port is taken, for example by a second member on this machine, any free port is
+    used: a member must not fail to start because of a web page.
+    """
+    if config.http_address is None:
+        return None
+    host, port = config.http_address
+    try:
+        server = HttpServer((host, port), view)
+    except OSError as error:
+        why = f"HAD_HTTP_ADDRESS: {host}:{port}: {(error.strerror or str(error)).lower()}"
+        if config.http_is_asked or error.errno != errno.EADDRINUSE:
+            raise PortError(f"{why}; name another address, or off") from None
+        note(f"{why}; any free port will do until it names another", warning=True)
+        server = HttpServer((host, 0), view)
+    if server.port != port:
+        note(f"HTTP on port {server.port}")
+    return server

@@ -1,0 +1,604 @@
+"""The pool as one member sees it: turns its state into StatusReply, JSON and a text page.
+
+Law 1: these are pure functions of (facts, digests, state, now); any thread may call them.
+Law 2: users' scripts rely on the names and nesting of the JSON: keys are only ever added.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
+from hadelect.core.frozen import dataclass
+from hadelect.core.messages import Controllee, PeerState
+from hadelect.core.queries import (
+    copy_now,
+    copy_of,
+    failures_left,
+    leader_lives,
+    leads,
+    reached,
+    reaches,
+    seconds,
+    unfit_because,
+)
+from hadelect.core.replica_gate import replicas
+from hadelect.core.state import Check, PeerView, State
+from hadelect.core.text import Fact as Value
+from hadelect.core.text import (
+    Reason,
+    because,
+    end_of,
+    explained,
+    held,
+    promise_in_words,
+    refused,
+)
+from hadelect.core.versions import Replica, Version, conflicting
+from hadelect.core.vocabulary import CommandKind, Millis, Name, PoolSettings, Role, Rules
+from hadelect.pb.control_pb2 import (
+    Agreement,
+    CheckStatus,
+    ControlleeStatus,
+    ExplainReply,
+    Fact,
+    Hold,
+    MemberStatus,
+    PoolProposal,
+    ReasonLine,
+    ReplicaStatus,
+    StatusReply,
+)
+from hadelect.runtime.admin.health import NOBODY_FIT, UNREACHABLE, judge_pool
+from hadelect.runtime.net.encoding import hold
+
+Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """Facts that only a reload changes."""
+
+    rules: Rules
+    version: str
+    config_digest: str
+    file: PoolSettings  # What the file of this member proposes.
+    warnings: tuple[str, ...] = ()
+
+
+def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
+    rules = facts.rules
+    leader = state.leader if leads_or_follows(state, now) else None
+    rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
+    rows[rules.me] = _own_row(facts, state, now)
+    return StatusReply(
+        pool=rules.identity.pool,
+        leader=leader or "",
+        term=state.term,
+        arbitration=rules.identity.arbitration.value,
+        answered_by=rules.me,
+        members=[rows[name] for name in rules.voters],
+        warnings=[*facts.warnings, *_warnings(facts, digests, state, now)],
+        promise=promise_in_words(rules, failures_left(rules, state, now)),
+        agreed=_agreement(facts, state),
+        paused=hold(rules.hold) if rules.hold else None,
+    )
+
+
+def held_in_words(rules: Rules, state: State, now: Millis) -> str:
+    """Why nobody takes over, since when, and what ends that; "" = others may."""
+    if rules.hold is None:
+        return ""
+    known = rules.hold
+    until = f" until {stamp_of(known.until)}" if known.until else ""
+    words = f"{held(known)} since {stamp_of(known.since)}{until}: {known.because}"
+    gone = not rules.holds and not leader_lives(state, now)
+    if gone and known.until:  # The others wait a fifth longer than the holder.
+        free_at = known.until + (known.until - known.since) // 5
+        words += f"; without its holder it ends by itself, not before {stamp_of(free_at)}"
+    return f"{words}; " + (
+        f"if that machine is gone for good: `{end_of(known)} --lost {known.holder}`"
+        if gone
+        else f"`{end_of(known)}` ends this"
+    )
+
+
+def stamp_of(seconds: int) -> str:
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _agreement(facts: Facts, state: State) -> Agreement | None:
+    config = state.record.config
+    if config is None:
+        return None
+    return Agreement(
+        term=config.term,
+        number=config.number,
+        changing=config.before is not None,
+        now=_proposal(config.now),
+        file=_proposal(facts.file),
+    )
+
+
+def _proposal(settings: PoolSettings) -> PoolProposal:
+    return PoolProposal(
+        members=settings.members,
+        witnesses=settings.witnesses,
+        lease_seconds=settings.lease_ms / 1000,
+    )
+
+
+def leads_or_follows(state: State, now: Millis) -> bool:
+    return state.role is Role.LEADER or leader_lives(state, now)
+
+
+def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
+    rules = facts.rules
+    unfit = unfit_because(rules, state)
+    row = _row(rules, rules.me, facts.version, facts.config_digest)
+    row.role = state.role.value
+    row.reachable = True
+    row.fit = not unfit
+    row.unfit_because = unfit
+    row.drained = state.record.drained
+    row.drained_because = state.record.drained_because
+    row.unready_because = "" if state.role is Role.LEADER else state.fitness.unready
+    row.term = state.term
+    row.last_heard_seconds = 0.0
+    row.mute = now < state.mute_until
+    row.leader = state.leader or "" if leads_or_follows(state, now) else ""
+    row.hears.extend(reached(rules, state, now))
+    row.controllee.CopyFrom(_controllee(rules, state.controllee))
+    row.controllee.check.CopyFrom(_check(rules, state.check))
+    put_replica(row, copy_now(state, now))
+    return row
+
+
+def _check(rules: Rules, check: Check) -> CheckStatus:
+    """A probe with an unknown outcome changes nothing: the failures before it still count."""
+    if CommandKind.CHECK not in rules.errands or (check.due is None and not check.id):
+        return CheckStatus(state="none")
+    if check.failures:
+        told = "failing"
+    else:
+        told = "passing" if check.passed and not check.because else "unknown"
+    return CheckStatus(state=told, failures=check.failures, because=check.because)
+
+
+def _peer_row(
+    facts: Facts, digests: Digests, state: State, peer: PeerView, now: Millis
+) -> MemberStatus:
+    rules = facts.rules
+    row = _row(rules, peer.name, peer.version, digests.get(peer.name, ""))
+    if peer.heard_at >= 0:
+        row.last_heard_seconds = (now - peer.heard_at) / 1000
+    row.role = UNREACHABLE
+    if peer.standing is not None:  # These values stay true while the peer is silent.
+        row.drained = peer.standing.drained
+        row.drained_because = peer.standing.drained_because
+        row.term = peer.standing.term
+        put_replica(row, copy_of(state, peer, now))
+        if reaches(rules, peer, now):  # These were true only at its last message.
+            _put_standing(rules, row, peer.standing)
+    return row
+
+
+def _put_standing(rules: Rules, row: MemberStatus, standing: PeerState) -> None:
+    row.role = standing.role.value
+    row.reachable = True
+    row.fit = standing.fit
+    row.unfit_because = standing.unfit_because
+    row.unready_because = standing.unready_because
+    row.mute = standing.mute
+    row.leader = standing.leader or ""
+    row.hears.extend(standing.hears)
+    row.controllee.CopyFrom(_controllee(rules, standing.controllee))
+
+
+def _row(rules: Rules, name: Name, version: str, digest: str) -> MemberStatus:
+    return MemberStatus(
+        member=name,
+        priority=rules.priority(name),
+        primary=name == rules.primary,
+        version=version,
+        config_digest=digest,
+        witness=name in rules.identity.witnesses,
+    )
+
+
+def _controllee(rules: Rules, controllee: Controllee) -> ControlleeStatus:
+    return ControlleeStatus(
+        name=controllee.name or rules.identity.controllee,
+        state=controllee.state.value,
+        pid=controllee.pid,
+        since=controllee.since,
+        restarts=controllee.restarts,
+    )
+
+
+def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iterator[str]:
+    rules = facts.rules
+    if paused := held_in_words(rules, state, now):
+        yield paused
+    yield from _other_configurations(facts, digests, state, now)
+    for peer in state.peers:
+        if peer.refused_because:
+            yield because(refused(peer.name, peer.refused_because))
+        elif reaches(rules, peer, now) and peer.version not in ("", facts.version):
+            yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
+    yield from _probe_warning(rules, state.check)
+    ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
+    if ends > 1:  # It runs at the moment, and may end again.
+        yield (
+            f"{rules.identity.controllee} ended {ends} times within"
+            f" {seconds(rules.restart_window_ms):g} s: `hadelect history --member {rules.me}`"
+            " says why"
+        )
+    yield from (because(told) for told in two_leaders(rules, state, now))
+    yield from (because(told) for told in misfits(rules, state))
+    yield from replica_warnings(rules, state)
+    led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
+    if not led and not _is_shut_out(rules, state) and not _anybody_fit(rules, state, now):
+        yield NOBODY_FIT
+
+
+def _other_configurations(
+    facts: Facts, digests: Digests, state: State, now: Millis
+) -> Iterator[str]:
+    """One line for all that differ from the usual one. The text is the same on every member."""
+    rules = facts.rules
+    known = {name: digests.get(name) for name in reached(rules, state, now)}
+    known[rules.me] = facts.config_digest
+    groups: dict[str, list[Name]] = {}
+    for name in rules.voters:
+        if digest := known.get(name):
+            groups.setdefault(digest, []).append(name)
+    if len(groups) > 1:
+        usual = max(groups, key=lambda digest: len(groups[digest]))
+        odd = [f"{name} ({one})" for one in groups if one != usual for name in groups[one]]
+        yield (
+            f"{', '.join(odd)} {'has' if len(odd) == 1 else 'have'} another configuration than"
+            f" {', '.join(groups[usual])} ({usual}):"
+            " compare what `hadelect check config --format json` says on them"
+        )
+
+
+def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
+    """A failure within the start grace leaves only this trace: a later probe is due."""
+    first_due = check.grace_until - rules.start_grace_ms
+    if check.because:
+        yield f"{check.because}; {check.failures} in a row"
+    elif not check.passed and check.due is not None and check.due > first_due:
+        name, grace = rules.identity.controllee, seconds(rules.start_grace_ms)
+        yield (
+            f"no probe of {name} has passed yet, the log of {rules.me} says why; failures do not"
+            f" count in the first {grace:g} s ({name}_START_GRACE)"
+        )
+
+
+def _is_shut_out(rules: Rules, state: State) -> bool:
+    """Whether a member that runs does not talk to this one: it may lead."""
+    refuses = any(peer.refused_because for peer in state.peers if peer.name in rules.voters)
+    return refuses or rules.me not in rules.voters
+
+
+def _anybody_fit(rules: Rules, state: State, now: Millis) -> bool:
+    own = not unfit_because(rules, state) and not state.record.drained
+    return own or any(
+        peer.standing is not None
+        and peer.standing.fit
+        and not peer.standing.drained
+        and reaches(rules, peer, now)
+        for peer in state.peers
+    )
+
+
+# --- for scripts ---
+
+
+def status_dict(reply: StatusReply) -> dict[str, Any]:
+    """An unknown value is null, never a missing key."""
+    return {
+        "pool": reply.pool,
+        "leader": reply.leader or None,
+        "term": reply.term,
+        "arbitration": reply.arbitration or None,
+        "promise": reply.promise or None,
+        "paused": _paused_dict(reply.paused) if reply.HasField("paused") else None,
+        "answered_by": reply.answered_by or None,
+        "members": [_member_dict(row) for row in reply.members],
+        "warnings": list(reply.warnings),
+        "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
+    }
+
+
+def _paused_dict(known: Hold) -> dict[str, Any]:
+    return {
+        "holder": known.holder,
+        "kind": "paused" if known.untouched else "disabled",
+        "because": known.because,
+        "since": stamp_of(known.since),
+        "until": stamp_of(known.until) if known.until else None,
+    }
+
+
+def _agreed_dict(agreed: Agreement) -> dict[str, Any]:
+    return {
+        "term": agreed.term,
+        "number": agreed.number,
+        "changing": agreed.changing,
+        "now": _proposal_dict(agreed.now),
+        "file": _proposal_dict(agreed.file),
+    }
+
+
+def _proposal_dict(proposal: PoolProposal) -> dict[str, Any]:
+    return {
+        "members": list(proposal.members),
+        "witnesses": list(proposal.witnesses),
+        "lease_seconds": proposal.lease_seconds,
+    }
+
+
+def _member_dict(row: MemberStatus) -> dict[str, Any]:
+    heard = row.last_heard_seconds if row.HasField("last_heard_seconds") else None
+    return {
+        "member": row.member,
+        "priority": row.priority if row.HasField("priority") else None,
+        "primary": row.primary,
+        "role": row.role,
+        "reachable": row.reachable,
+        "fit": row.fit,
+        "unfit_because": row.unfit_because,
+        "drained": row.drained,
+        "drained_because": row.drained_because,
+        "unready_because": row.unready_because,
+        "mute": row.mute,
+        "term": row.term,
+        "leader": row.leader or None,
+        "last_heard_seconds": None if heard is None else round(heard, 3),
+        "hears": list(row.hears),
+        "version": row.version or None,
+        "config_digest": row.config_digest or None,
+        "witness": row.witness,
+        "controllee": _controllee_dict(row.controllee),
+        "replica": replica_dict(row),
+    }
+
+
+def _controllee_dict(controllee: ControlleeStatus) -> dict[str, Any]:
+    return {
+        "name": controllee.name or None,
+        "state": controllee.state or None,
+        "pid": controllee.pid or None,
+        "since": controllee.since or None,
+        "restarts": controllee.restarts,
+        "check": _check_dict(controllee.check) if controllee.HasField("check") else None,
+    }
+
+
+def _check_dict(check: CheckStatus) -> dict[str, Any]:
+    return {"state": check.state, "failures": check.failures, "because": check.because}
+
+
+# --- for people ---
+
+
+def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
+    """Plain text, for `curl`. `explanation`: about the member that answers."""
+    lines = [
+        f"pool {reply.pool}: leader {reply.leader or '(none)'}, term {reply.term}",
+        reply.promise,
+        "",
+        line_of(reply),
+        "",
+    ]
+    width = max(len(row.member) for row in reply.members)
+    lines += [f"{row.member:<{width}}  {_row_words(row)}" for row in reply.members]
+    lines += ["", *explanation, ""]
+    lines += [*(f"warning: {warning}" for warning in reply.warnings)]
+    health = judge_pool(reply)
+    is_member = any(row.member == reply.answered_by for row in reply.members)
+    if health.faults and is_member:  # As `hadelect status` says it, with what to do.
+        lines += ["", f"as {reply.answered_by} sees it; before you act, see `hadelect status`:"]
+        lines += [health.line, *health.fault_lines()]
+    return "\n".join(lines).rstrip() + "\n"
+
+
+def _row_words(row: MemberStatus) -> str:
+    words = [row.role]
+    if row.controllee.state:
+        words.append(f"{row.controllee.name} {row.controllee.state}")
+    words += [f"pid {row.controllee.pid}"] if row.controllee.pid else []
+    words += [replica_words(row.replica)] if row.HasField("replica") else []
+    why = f": {row.drained_because}" if row.drained_because else ""
+    words += [f"drained{why}"] if row.drained else []
+    words += ["mute"] if row.mute else []
+    words += [row.unfit_because] if row.unfit_because else []
+    if row.role == UNREACHABLE:
+        heard = row.HasField("last_heard_seconds")
+        words = [
+            UNREACHABLE,
+            f"last heard {row.last_heard_seconds:.1f} s ago" if heard else "never heard",
+        ]
+    return ", ".join(words)
+
+
+def line_of(reply: StatusReply) -> str:
+    """The pool in one line, for the log."""
+    rows = ", ".join(f"{row.member} {row.role}" for row in reply.members)
+    return f"leader {reply.leader or '(none)'}, term {reply.term}; {rows}"
+
+
+# --- Explanations: turns the core's reasons into ExplainReply and JSON ---
+#
+# Law: these are pure functions; any thread may call them. Topics, facts and keys are only ever
+#      added.
+
+
+def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
+    """`name` is this member or a peer."""
+    live = state.role is Role.LEADER or leader_lives(state, now)
+    reply = ExplainReply(member=name, answered_by=rules.me)
+    if name == rules.me:
+        reply.role, reply.term = state.role.value, state.term
+        reply.leader = state.leader or "" if live else ""
+        reply.lines.extend(lines_of(explain(rules, state, now)))
+        if rules.me in rules.voters:
+            reply.lines.append(_redundancy(rules, failures_left(rules, state, now)))
+        return reply
+    standing = state.peer(name).standing
+    reply.role = UNREACHABLE
+    if standing is not None:
+        reply.term, reply.leader = standing.term, standing.leader or ""
+    reply.lines.extend(lines_of(explain_peer(rules, state, name, now)))
+    return reply
+
+
+def _redundancy(rules: Rules, left: int) -> ReasonLine:
+    """The promise, in the words and with the number of the first line of `status`."""
+    text = f"promise: {promise_in_words(rules, left)}"
+    return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
+
+
+def lines_of(reasons: Iterable[Reason]) -> list[ReasonLine]:
+    return [
+        ReasonLine(
+            topic=told.topic.value,
+            text=explained(told),
+            holds_back=told.holds_back,
+            facts=[_fact(name, value) for name, value in told.facts],
+        )
+        for told in reasons
+    ]
+
+
+def _fact(name: str, value: Value) -> Fact:
+    match value:
+        case bool():
+            return Fact(name=name, truth=value)
+        case int():
+            return Fact(name=name, count=value)
+        case float():
+            return Fact(name=name, number=value)
+        case str():
+            return Fact(name=name, text=value)
+
+
+def explain_dict(reply: ExplainReply) -> dict[str, Any]:
+    """An unknown value is null, never a missing key."""
+    return {
+        "member": reply.member,
+        "answered_by": reply.answered_by,
+        "role": reply.role,
+        "term": reply.term,
+        "leader": reply.leader or None,
+        "lines": [
+            {
+                "topic": line.topic,
+                "text": line.text,
+                "holds_back": line.holds_back,
+                "facts": {fact.name: _value(fact) for fact in line.facts},
+            }
+            for line in reply.lines
+        ],
+    }
+
+
+def _value(fact: Fact) -> Value | None:
+    kind = fact.WhichOneof("value")
+    if kind is None:
+        return None
+    value: Value = getattr(fact, kind)
+    return round(value, 3) if isinstance(value, float) else value
+
+
+# --- Copies of the state, in text and JSON, and warnings about them ---
+#
+# Law: `lag_seconds` is what would be lost if that member were promoted: what the member last
+#      reported, plus the time since (core/queries.py). A member without a known copy, or without
+#      replication, has no replica (null).
+
+
+def put_replica(row: MemberStatus, replica: Replica | None) -> None:
+    if replica is None:
+        return
+    version = replica.version
+    row.replica.CopyFrom(
+        ReplicaStatus(
+            version=str(version or ""),
+            digest=version.digest if version else "",
+            lag_seconds=seconds(replica.lag_ms),
+            known=str(replica.known or ""),
+            ready=replica.ready,
+            problem=replica.problem,
+            unreachable=[name for name, _ in replica.unreachable],
+        )
+    )
+
+
+def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
+    if not row.HasField("replica"):
+        return None
+    told = row.replica
+    return {
+        "version": told.version or None,
+        "lag_seconds": round(told.lag_seconds, 3),
+        "digest": told.digest or None,
+        "known": told.known or None,
+        "ready": told.ready,
+        "problem": told.problem,
+        "unreachable": list(told.unreachable),
+    }
+
+
+def replica_words(told: ReplicaStatus) -> str:
+    """For example `state 7.42, 3.1 s behind`."""
+    if not told.version:
+        return "no state yet"
+    behind = f", {told.lag_seconds:.1f} s behind" if told.lag_seconds >= 1 else ""
+    return f"state {told.version}{behind}"
+
+
+def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
+    """Warnings for an operator. A standby's problem appears as the reason why it is not fit."""
+    copies = [(peer.name, said) for peer, said in replicas(rules, state)]
+    leading = [peer.name for peer in state.peers if leads(rules, peer, state.now)]
+    if state.replica is not None:
+        copies.insert(0, (rules.me, state.replica))
+        leading += [rules.me] if state.role is Role.LEADER else []
+    for name, replica in copies:
+        if name in leading and replica.problem:
+            yield f"{name} leads, and its state goes nowhere: {replica.problem}"
+        if replica.lag_ms > rules.max_lag_ms:
+            behind, limit = seconds(replica.lag_ms), seconds(rules.max_lag_ms)
+            yield f"{name}'s state is {behind:.0f} s behind (REPLICATION_MAX_LAG = {limit:g})"
+    yield from _no_links(rules, state, copies)
+    yield from _conflicts([(name, replica.version) for name, replica in copies])
+
+
+def _no_links(rules: Rules, state: State, copies: list[tuple[Name, Replica]]) -> Iterator[str]:
+    """Pairs of reachable members whose replication daemons cannot talk. The text is the same on
+    every member.
+    """
+    there = {rules.me, *reached(rules, state, state.now)}
+    found: dict[tuple[Name, ...], str] = {}
+    for name, replica in sorted(copies, key=lambda copy: rules.position(copy[0])):
+        for other, cause in replica.unreachable:
+            if other in there:
+                found.setdefault(tuple(sorted((name, other), key=rules.position)), cause)
+    for (one, other), cause in found.items():
+        yield (
+            f"the replication daemons of {one} and {other} cannot talk, nothing can be handed over"
+            f" between these two: {cause}"
+        )
+
+
+def _conflicts(held: list[tuple[Name, Version | None]]) -> Iterator[str]:
+    for place, (name, version) in enumerate(held):
+        for other, theirs in held[place + 1 :]:
+            if conflicting(version, theirs):
+                yield (
+                    f"{name} and {other} hold different states {version}:"
+                    " `hadelect state list` on both"
+                )

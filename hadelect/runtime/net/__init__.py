@@ -1,0 +1,1 @@
+"""Connections between members: ports, streams, TLS, and what is on the wire."""

@@ -1,0 +1,261 @@
+"""The ports of one member: TCP and UDP of its HAD_LIST entry, and the Unix socket.
+
+Law 1: if the entry is an address of this host, or a loopback name, the member listens only there,
+       so that several members can live on one machine. If it is another name, or an address that
+       this host lacks (behind address translation), the member listens on every address.
+Law 2: if a port cannot be used, the start is refused with one line that names the remedy.
+"""
+
+import asyncio
+import contextlib
+import errno
+import os
+import socket
+import time
+from pathlib import Path
+from typing import Any
+
+import grpc.aio
+
+from hadelect.config.model import Address
+from hadelect.config.own_entry import is_loopback
+from hadelect.config.values import is_literal
+from hadelect.core.effects import SendDatagram
+from hadelect.core.events import DeathNotice, Received
+from hadelect.core.frozen import dataclass
+from hadelect.core.messages import DeathProof, Probe, ProbeReply
+from hadelect.core.vocabulary import Millis, Name, Rules, Term, public_name
+from hadelect.runtime.net.peers import StreamListener
+from hadelect.runtime.net.tls import Credentials
+from hadelect.runtime.net.transport import AddressBook, lookup
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.supervisor import death_notice
+
+ANY = "::"
+LISTEN, UNCONNECTED = "0A", "07"  # In /proc/net: states of a TCP and of a UDP socket that serves.
+SOCKET_MODE = 0o117  # As a umask: 0660.
+TRY_SECONDS = 1.0  # An outgoing connection of another program may hold a port for a moment.
+
+
+class PortError(Exception):
+    """A port cannot be used; one line with the remedy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    ip: str
+    port: int
+    variable: str = "HAD_LIST"  # The variable that sets it, for error messages.
+
+    @property
+    def text(self) -> str:
+        return f"[{self.ip}]:{self.port}" if ":" in self.ip else f"{self.ip}:{self.port}"
+
+
+def place_of(me: Address) -> Place:
+    """Where to listen. This asks the resolver only for a loopback name."""
+    if is_literal(me.host):
+        return Place(me.host if _is_ours(me.host) else _any(), me.port)
+    if is_loopback(me.host):
+        with contextlib.suppress(OSError):
+            return Place(lookup(me.host)[0], me.port)
+        return Place("127.0.0.1", me.port)
+    return Place(_any(), me.port)
+
+
+def udp_socket(place: Place) -> socket.socket:
+    """A bound, non-blocking socket. Raises PortError."""
+    return _bound(place, socket.SOCK_DGRAM)
+
+
+def check_tcp(place: Place) -> None:
+    """Check the TCP port before gRPC, whose own error gives no reason. Raises PortError."""
+    _bound(place, socket.SOCK_STREAM).close()
+
+
+def add_ports(
+    server: grpc.aio.Server, place: Place, tls: Credentials | None, socket_path: Path
+) -> None:
+    """Open the TCP port and the Unix socket of the gRPC server. Raises PortError."""
+    try:
+        if tls is None:
+            server.add_insecure_port(place.text)
+        else:
+            server.add_secure_port(place.text, tls.server)
+    except RuntimeError:
+        raise _in_use(place, "TCP", "address already in use") from None
+    named = place.variable == "HAD_LIST"
+    add_socket(server, socket_path, "HAD_CONTROL_SOCKET" if named else "HAD_STATE_DIR")
+
+
+def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL_SOCKET") -> None:
+    """Open the Unix socket. Raises PortError."""
+    remedy = f"name another path with {variable}"
+    if _somebody_listens(path):
+        raise PortError(f"{variable}: {path} is in use by another daemon; {remedy}")
+    before = os.umask(SOCKET_MODE)
+    try:
+        server.add_insecure_port(f"unix:{path}")
+    except RuntimeError:
+        raise PortError(f"{variable}: {path} cannot be made; {remedy}") from None
+    finally:
+        os.umask(before)
+
+
+def _somebody_listens(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as knock:
+        knock.setblocking(False)
+        return knock.connect_ex(str(path)) in (0, errno.EAGAIN)
+
+
+def _bound(place: Place, kind: socket.SocketKind) -> socket.socket:
+    """Raises PortError. Its cause is an OSError if the problem may pass by itself."""
+    deadline = time.monotonic() + TRY_SECONDS
+    protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"
+    while True:
+        try:
+            return _bind(place, kind)
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
+                refused = _in_use(place, protocol, error.strerror or str(error))
+                raise refused from (None if _is_served(place.port, protocol) else error)
+        time.sleep(0.05)
+
+
+def _is_served(port: int, protocol: str) -> bool:
+    """Whether a server uses the port. If not, an outgoing connection holds it for a while."""
+    rows = []
+    for version in ("", "6"):
+        with contextlib.suppress(OSError):
+            rows += Path(f"/proc/net/{protocol.lower()}{version}").read_text().splitlines()[1:]
+    found = [row.split() for row in rows]
+    return any(row[1].endswith(f":{port:04X}") and row[3] in {LISTEN, UNCONNECTED} for row in found)
+
+
+def _bind(place: Place, kind: socket.SocketKind) -> socket.socket:
+    family = socket.AF_INET6 if ":" in place.ip else socket.AF_INET
+    sock = socket.socket(family, kind | socket.SOCK_CLOEXEC)
+    try:
+        if family is socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(place.ip != ANY))
+        if kind is socket.SOCK_STREAM:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.setblocking(False)
+        sock.bind((place.ip, place.port))
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def _in_use(place: Place, protocol: str, why: str) -> PortError:
+    return PortError(
+        f"{place.variable}: {protocol} port {place.port} ({place.text}): {why.lower()}; stop what"
+        f" uses it (ss -lnp | grep {place.port}), or give this member another port in"
+        f" {place.variable} everywhere"
+    )
+
+
+def _is_ours(ip: str) -> bool:
+    """Whether this host has the address: only then can a socket be bound to it."""
+    try:
+        _bind(Place(ip, 0), socket.SOCK_DGRAM).close()
+    except OSError:
+        return False
+    return True
+
+
+def _any() -> str:
+    try:
+        _bind(Place(ANY, 0), socket.SOCK_DGRAM).close()
+    except OSError:  # A kernel without IPv6.
+        return "0.0.0.0"
+    return ANY
+
+
+# --- The UDP side of the HAD_LIST port: death notices and probes, in and out ---
+#
+# Law 1: every datagram is decoded strictly. Invalid ones are counted and have no other effect.
+# Law 2: nothing here waits. A datagram that cannot be sent now is lost, as datagrams may be.
+
+# Names of the datagrams in metrics, in both directions.
+KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}
+
+
+class Datagrams(asyncio.DatagramProtocol):
+    def __init__(
+        self, rules: Rules, book: AddressBook, listener: StreamListener, metrics: Metrics
+    ) -> None:
+        self._rules = rules
+        self._book = book
+        self._listener = listener
+        self._metrics = metrics
+        self._pool = rules.identity.pool
+        self._sock: socket.socket | None = None
+        self._transport: asyncio.DatagramTransport | None = None
+
+    async def listen(self, sock: socket.socket) -> None:
+        """Serve a bound, non-blocking socket."""
+        loop = asyncio.get_running_loop()
+        self._sock = sock
+        self._transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=sock)
+
+    def follow(self, rules: Rules) -> None:
+        """The pool has other members."""
+        self._rules = rules
+
+    def close(self) -> None:
+        self._sock = None
+        if self._transport is not None:
+            self._transport.close()
+
+    def send(self, effect: SendDatagram) -> None:
+        me, message = self._rules.me, effect.message
+        if isinstance(message, Probe):
+            data = death_notice.probe(self._pool, me, message.term, message.sent_at)
+        else:
+            data = death_notice.probe_reply(self._pool, me, message.sent_at, message.leads)
+        self._send(effect.to, data, public_name(type(message)))
+
+    def _send(self, to: Name, data: bytes, kind: str) -> None:
+        endpoint = self._book.endpoint(to)
+        if endpoint is None or self._sock is None:
+            self._metrics.message(kind, "out", "dropped")
+            return
+        address: tuple[Any, ...] = (endpoint.ip, endpoint.port)
+        if self._sock.family == socket.AF_INET6 and ":" not in endpoint.ip:
+            address = (f"::ffff:{endpoint.ip}", endpoint.port)
+        result = "dropped"
+        with contextlib.suppress(OSError):
+            self._sock.sendto(data, address)
+            result = "ok"
+        self._metrics.message(kind, "out", result)
+
+    # --- asyncio.DatagramProtocol --------------------------------------------------------------
+
+    def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
+        try:
+            heard = death_notice.decode(data)
+        except ValueError:
+            self._metrics.message("unknown", "in", "refused")
+            return
+        rules = self._rules
+        sender = Name(heard.sender)
+        known = heard.pool == self._pool and sender in rules.others
+        if not known or (heard.kind == "released" and heard.leader not in rules.voters):
+            self._metrics.message("unknown", "in", "refused")
+            return
+        self._metrics.message(KINDS[heard.kind], "in", "ok")
+        self._listener.hear(event_of(heard))
+
+    def error_received(self, exc: Exception) -> None:
+        """Ignore the error: a peer's port is closed, and its silence says the same."""
+
+
+def event_of(heard: death_notice.Datagram) -> DeathNotice | Received:
+    if heard.kind == "released":
+        return DeathNotice(DeathProof(Term(heard.term), Name(heard.leader), heard.secret))
+    sender, sent_at = Name(heard.sender), Millis(heard.sent_at)
+    if heard.kind == "probe":
+        return Received(sender, Probe(Term(heard.term), sent_at))
+    return Received(sender, ProbeReply(sent_at, Term(heard.leads)))

@@ -1,0 +1,1 @@
+"""What a member reports by itself: log, history, metrics, flight recorder, its ad in HTCondor."""

@@ -1,0 +1,194 @@
+"""The last day: who led, as the histories of real elections tell it."""
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from hadelect.core.effects import Emit
+from hadelect.core.frozen import replace
+from hadelect.pb.control_pb2 import HandoverRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.runtime.admin.timeline import LONGEST_TEXT, MOST, lines_of, timeline_dict
+from hadelect.runtime.clock import stamp
+from tests.certificates import certify
+from tests.runtime.members import led, pool_of
+from tests.runtime.test_member import get, unix
+from tests.simulator.daemon import Daemon
+from tests.simulator.trace import Script, blocks
+from tests.simulator.world import World
+
+TRACES = Path(__file__).parents[2] / "traces"
+BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()
+Histories = dict[str, list[str]]
+
+
+def entry(at: float, member: str, effect: Emit) -> str:
+    """A line as runtime/telemetry/event_log.py writes it."""
+    told = {
+        "time": stamp(datetime.fromtimestamp(BEGIN + at, UTC)),
+        "member": member,
+        "term": effect.term,
+        "role": effect.role.value,
+        "was": effect.was.value if effect.was else None,
+        "cause": effect.cause.value if effect.cause else None,
+        "because": effect.because,
+        "operator": None,
+    }
+    return json.dumps(told)
+
+
+@pytest.fixture
+def lived(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Runs a story of tests/traces in the simulator and returns what the members wrote."""
+    written: Histories = {}
+    emit = Daemon.emit
+
+    def emitted(daemon: Daemon, effect: Emit) -> None:
+        emit(daemon, effect)
+        written.setdefault(daemon.name, []).append(
+            entry(daemon.world.now / 1000, daemon.name, effect)
+        )
+
+    def live(name: str) -> tuple[Histories, World]:
+        written.clear()
+        script = Script()
+        for _, command in blocks((TRACES / f"{name}.trace").read_text()):
+            if command:
+                script.obey(command)
+        return dict(written), script.world
+
+    monkeypatch.setattr(Daemon, "emit", emitted)
+    return live
+
+
+def leads_now(world: World) -> str | None:
+    running = [name for name in world.names if (t := world.machines[name].tree) and t.running]
+    return running[-1] if running else None
+
+
+def told(histories: Histories, leader: str | None, now: float) -> list[tuple[Any, ...]]:
+    """(member, since, until) in seconds since the beginning of the story; `?`: not exactly."""
+    lines = [line for name, texts in histories.items() for line in lines_of(name, texts, 0.0)]
+    found = timeline_dict(lines, leader, BEGIN + now)["leaders"]
+
+    def seconds(text: str | None) -> float | None:
+        return text and round(datetime.fromisoformat(text).timestamp() - BEGIN, 1)
+
+    return [
+        (one["member"], seconds(one["since"]), seconds(one["until"]), "?"[one["until_is_exact"] :])
+        for one in found
+    ]
+
+
+@pytest.mark.parametrize(
+    ("story", "periods"),
+    [
+        (
+            "story_handover",
+            [("cm1", 1.1, 5.0, ""), ("cm3", 5.0, 8.0, ""), ("cm2", 8.0, None, "")],
+        ),
+        # Power is lost at 5.0: the others say later that they heard nothing since 4.7.
+        (
+            "table02_passive_to_election_on_silence",
+            [("cm1", 1.1, 4.7, ""), ("cm2", 7.8, None, "")],
+        ),
+        ("case03_leader_daemon_crashes", [("cm1", 1.0, 5.0, ""), ("cm2", 5.0, None, "")]),
+        # It is frozen at 5.0, and writes at 11.0 that it has lost its place.
+        ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.7, ""), ("cm2", 7.8, None, "")]),
+        ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.8, None, "")]),
+        # Two leaders, until the network is whole again at 11.0.
+        ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.8, 11.0, "")]),
+        # All lose power at 5.0, and nobody was there to write it.
+        ("story_all_restarted", [("cm1", 1.1, 7.2, "?"), ("cm1", 10.4, None, "")]),
+    ],
+)
+def test_who_led(lived: Any, story: str, periods: list[tuple[Any, ...]]) -> None:
+    """From when to when, though a leader that ends badly does not write it in time."""
+    histories, world = lived(story)
+    assert told(histories, leads_now(world), world.now / 1000) == periods
+
+
+def test_who_led_by_the_others_word(lived: Any) -> None:
+    """The history of the leader that died is not there; the others heard it."""
+    histories, world = lived("table02_passive_to_election_on_silence")
+    del histories["cm1"]
+    assert told(histories, "cm2", world.now / 1000) == [
+        ("cm1", 1.1, 4.7, ""),
+        ("cm2", 7.8, None, ""),
+    ]
+    nobody = told({"cm3": histories["cm3"][:-2]}, None, 9.0)
+    assert nobody == [("cm1", 1.1, 4.7, "")]
+
+
+def test_a_quiet_day() -> None:
+    """Nothing was written today: the leader has led all day."""
+    assert told({}, "cm1", 0.0) == [("cm1", None, None, "")]
+    assert told({}, None, 0.0) == []
+
+
+@pytest.mark.full
+def test_many_stories(lived: Any) -> None:
+    """The page agrees with the pool about the present leader, and shows no two in majority."""
+    for trace in sorted((*TRACES.glob("case1*.trace"), *TRACES.glob("story_*.trace"))):
+        histories, world = lived(trace.stem)
+        leader, now = leads_now(world), world.now / 1000
+        found = told(histories, leader, now)
+        open_ones = [member for member, _, until, _ in found if until is None]
+        assert open_ones == ([leader] if leader else []), trace.name
+        if "none" not in trace.read_text().split("----")[0]:
+            ends = [until or now for _, _, until, _ in found]
+            begins = [since or 0.0 for _, since, _, _ in found]
+            assert all(b >= e for b, e in zip(begins[1:], ends, strict=False)), trace.name
+
+
+def test_reasons_and_bounds() -> None:
+    """Each change has its reason and its operator; however much was written, the reply is small."""
+    stamped = stamp(datetime.fromtimestamp(BEGIN, UTC))
+    line = {"time": stamped, "member": "x", "term": 1, "cause": None, "operator": None}
+    orders = [
+        {**line, "role": "PASSIVE", "was": None, "because": "drained (ann)", "operator": "ann"},
+        {**line, "role": "LEADER", "was": None, "because": "x" * 9999},
+        {**line, "role": "LEADER", "was": None, "because": "NEGOTIATOR runs, pid 7"},
+        {**line, "role": "PASSIVE", "was": None, "because": "a warning of a standby"},
+    ]
+    texts = ["junk", *(json.dumps(order) for order in orders * MOST)]
+    found = timeline_dict(lines_of("cm1", texts, 0.0), None, BEGIN + 1)["changes"]
+    assert len(found) == MOST
+    assert [len(one["because"]) for one in found[-2:]] == [len("drained"), LONGEST_TEXT]
+    assert found[-2]["operator"] == "ann"
+
+
+async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
+    """Who ordered a move, and why, stands in the old leader's history; a standby shows it, too.
+    With certificates, as members talk to each other.
+    """
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
+        leader = await led(pool)
+        standby, to = (running for running in pool if running is not leader)
+        async with unix(leader) as channel:
+            request = HandoverRequest(to=to.name, reason="<b>kernel</b>", operator="ann")
+            assert (await ControlStub(channel).Handover(request)).ok
+        await led(pool)
+
+        async def last() -> dict[str, Any]:
+            standby.member._pool_history._read_at = float("-inf")
+            return json.loads((await get(standby, "/timeline.json"))[1])
+
+        found = await last()
+        while len(found["leaders"]) < 2 or not found["leaders"][-1]["operator"]:
+            found = await last()  # Histories are written a little later.
+        before, now = found["leaders"][-2:]
+        assert (before["member"], now["member"], now["until"]) == (leader.name, to.name, None)
+        assert (now["cause"], now["because"], now["operator"]) == (
+            "handover",
+            "<b>kernel</b>",
+            "ann",
+        )
+        assert found["missing"] == []
+        await leader.vanish()
+        missing = (await last())["missing"]
+        assert [one["member"] for one in missing] == [leader.name]

@@ -1,0 +1,92 @@
+"""When a stream is silent: by what should have come on it."""
+
+from dataclasses import dataclass
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from hadelect.core.messages import Alive, AliveAck, Hello, Message, Withdraw
+from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Term
+from hadelect.runtime.net.peers import Link
+from hadelect.runtime.net.session import HandshakeRefused, Session
+from tests.core.member import standing
+
+ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", standing(hears=()))
+ACK = AliveAck(Term(64), Millis(0), Millis(3000), standing(hears=()))
+IDENTITY = Identity("pool", (Name("cm1:1"), Name("cm2:1")), (), Arbitration.NONE, "NEGOTIATOR")
+REPORT = Withdraw(Term(1))  # Nobody answers it.
+
+
+@dataclass
+class Heard:
+    """What is looked at of a session."""
+
+    heard_at: float
+
+
+class Stream:
+    """A link with a stream, and the clock."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now = 100.0
+        loop = SimpleNamespace(
+            time=lambda: self.now, call_later=lambda _, look, *given: look(*given)
+        )
+        monkeypatch.setattr("hadelect.runtime.net.peers.asyncio.get_running_loop", lambda: loop)
+        self.link = Link(Name("cm2:1"), SimpleNamespace())
+        self.session = Heard(self.now)
+        self.link.session = cast("Session", self.session)
+        self.link.wanted.clear()
+
+    def hears(self, message: Message, *, after: float) -> None:
+        self.now += after
+        self.session.heard_at = self.now
+        self.link.heard(message)
+
+    def is_silent(self, message: Message, *, after: float) -> bool:
+        """So it looks when that is said."""
+        self.now += after
+        self.link.said(message, 0.5)
+        return self.link.wanted.is_set()
+
+
+def test_a_follower_knows_its_leaders_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A rolling reload: theirs is longer than ours."""
+    stream = Stream(monkeypatch)
+    stream.hears(ALIVE, after=0)
+    stream.hears(ALIVE, after=5)
+    assert not stream.is_silent(REPORT, after=5)
+    assert stream.is_silent(REPORT, after=15)
+
+
+def test_a_leader_waits_for_an_answer_not_for_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Our own stall is not the peer's silence."""
+    stream = Stream(monkeypatch)
+    stream.hears(ACK, after=0)
+    assert not stream.is_silent(ALIVE, after=5)
+    stream.hears(ACK, after=0.01)
+    assert not stream.is_silent(ALIVE, after=0.5)
+    assert stream.is_silent(ALIVE, after=0.5)
+
+
+def test_standbys_may_have_nothing_to_say(monkeypatch: pytest.MonkeyPatch) -> None:
+    stream = Stream(monkeypatch)
+    stream.hears(REPORT, after=0)
+    assert not stream.is_silent(REPORT, after=50)
+
+
+async def test_a_double_is_in_the_status_while_it_tries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With both addresses: which of the two machines is wrong, only their administrator knows."""
+    now = Millis(1000)
+    monkeypatch.setattr("hadelect.runtime.net.peers.boottime_ms", lambda: now)
+    monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.0)
+    link = Link(Name("cm2:1"), SimpleNamespace())
+    link.life, link.address = "ours", "10.0.0.2"
+    link.wanted.clear()
+    with pytest.raises(HandshakeRefused) as refused:
+        await link.keep_out_others(Hello(IDENTITY, "0.1.0", "theirs"), "10.0.0.9")
+    assert "at 10.0.0.2 (heard) and at 10.0.0.9 (refused)" in refused.value.because
+    assert list(link.warnings(Millis(18_000))) == [refused.value.because]
+    now = Millis(19_000)
+    assert not list(link.warnings(Millis(18_000)))
