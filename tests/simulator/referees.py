@@ -52,7 +52,7 @@ class Referees:
         self.settled = False  # From now on stability is judged.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
-        self._led: dict[Term, Name] = {}
+        self._led: dict[Term, list[Name]] = {}
         self._won_by: dict[Term, Rules] = {}  # The rules by which the votes were counted.
         self._votes: dict[Term, dict[Name, Name]] = {}
         self._token = Term(0)
@@ -113,7 +113,7 @@ class Referees:
 
     def _check_won(self, init: "Init") -> None:
         """That member led this term, and (majority) the votes for it are on enough disks."""
-        if self._led.get(init.term) != init.name:
+        if init.name not in self._led.get(init.term, []):
             self.broken(f"{init.name} starts term {init.term}, which it never led")
         if self.majority and (not self.wiped or self.slowest.uses_lock):
             voters = [n for n, to in self._votes.get(init.term, {}).items() if to == init.name]
@@ -157,10 +157,11 @@ class Referees:
     def role_changed(self, daemon: "Daemon", before: State) -> None:
         state = daemon.state
         if state.role is Role.LEADER:
-            first = self._led.setdefault(state.term, daemon.name)
+            self._led.setdefault(state.term, []).append(daemon.name)
+            first = self._led[state.term][0]
             self._won_by.setdefault(state.term, daemon.rules)
-            # Mode none: a member that leads its side of a split may be removed, and lose its disk.
-            is_known = self.majority or not self.wiped
+            # Mode none: the other side of a split may remove a leader, and give its seat away.
+            is_known = self.majority or daemon.rules.seat(first) == state.term % TERM_STRIDE
             if first != daemon.name and is_known:
                 self.broken(f"term {state.term} is led by {first} and {daemon.name}")
             if state.term % TERM_STRIDE != daemon.rules.seat(daemon.name):
