@@ -138,7 +138,7 @@ tests:
       - {series: 'hadelect_redundancy{job="pool", instance="cm2"}', values: '0x900'}
       - {series: 'hadelect_config_mismatch{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
       - {series: 'hadelect_config_reload_failed{job="pool", instance="cm2"}', values: '1x900'}
-      - {series: 'hadelect_paused{job="pool", instance="cm2"}', values: '1x900'}
+      - {series: 'hadelect_paused_until_timestamp_seconds{job="pool", instance="cm2"}', values: '9000x900'}
       - {series: 'hadelect_replica_problem{job="pool", instance="cm2"}', values: '0x900'}
       - {series: 'hadelect_peer_replica_problem{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
       - {series: 'hadelect_peer_replica_unreachable{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
@@ -207,3 +207,16 @@ tests:
             exp_annotations:
               summary: "no HAD of any pool answers a scrape"
               description: "Either all are down, or HAD_HTTP_ADDRESS is not reachable from Prometheus."
+
+  - name: a long pause says who asked for it, why and until when
+    interval: 47s
+    input_series:
+      - {series: 'hadelect_paused_until_timestamp_seconds{job="pool", holder="cm1", because="switch (alice)"}', values: '7200x100'}
+    alert_rule_test:
+      - eval_time: 62m
+        alertname: HadelectPausedTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: pool, holder: cm1, because: switch (alice)}
+            exp_annotations:
+              summary: "pool: automation has been off for an hour"
+              description: "cm1 keeps the scheduler until 1970-01-01 02:00:00 +0000 UTC: switch (alice). `hadelect resume` or `enable` ends it."

@@ -135,12 +135,14 @@ groups:
           description: "`hadelect check config` there says why."
 
       - alert: HadelectPausedTooLong
-        expr: max by (job) (hadelect_paused) == 1
+        expr: max by (job, holder, because) (hadelect_paused_until_timestamp_seconds)
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: automation has been off for an hour"
-          description: "`hadelect status` says who did it, why and until when; `hadelect resume` or `enable` ends it."
+          description: >-
+            {{ $labels.holder }} keeps the scheduler{{ if lt $value 1e12 }} until {{ $value | humanizeTimestamp }}{{ end }}:
+            {{ $labels.because }}. `hadelect resume` or `enable` ends it.
 
       - alert: HadelectLoopStalled
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(hadelect_loop_lag_seconds_bucket[5m]))) > 0.5

@@ -115,6 +115,9 @@ class Metrics:
         self.replicas = ReplicaMetrics(self.registry)
         self.drained = gauge("drained", "1 while drained.")
         self.paused = gauge("paused", "1 while automation is off in the pool.")
+        self.paused_until = gauge(
+            "paused_until_timestamp_seconds", "When it ends; +Inf: never.", "holder", "because"
+        )
         self.mismatch = gauge("config_mismatch", "1: this peer's configuration differs.", "peer")
         self.reload_failed = gauge("config_reload_failed", "1: the last reload was refused.")
         self.certificate = gauge(
@@ -185,6 +188,9 @@ class Metrics:
         """The text for Prometheus, from one snapshot."""
         self._own(state, now)
         self.paused.set(rules.hold is not None)
+        self.paused_until.clear()
+        if hold := rules.hold:
+            self.paused_until.labels(hold.holder, hold.because).set(hold.until or NEVER)
         self._peers(rules, state, now)
         self.replicas.show(rules, state, now)
         return generate_latest(self.registry)

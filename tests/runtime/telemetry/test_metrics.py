@@ -4,6 +4,7 @@ import re
 from math import isnan
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.core.effects import Effect, Emit
 from hadelect.core.events import ControlleeChanged, Drain, Event, Persisted
@@ -11,7 +12,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, Report
 from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Millis, Role, Term
+from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
 from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import Member, leader_of, rules_of, standing
 from tests.runtime.admin.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
@@ -181,3 +182,17 @@ def test_replication_daemons_that_cannot_talk() -> None:
     assert shown(replace(THEIRS, unreachable=((C, "no answer"),)), THEIRS) == 1
     assert shown(THEIRS, replace(THEIRS, unreachable=((RULES.me, "no answer"),))) == 1
     assert isnan(value(full().text(RULES, state, NOW).decode(), name))
+
+
+def test_a_pause_shows_who_asked_why_and_until_when() -> None:
+    """The operator's words stay text, and the sample goes with the pause."""
+    metrics, because = Metrics(), 'new "core" switch\\\n(alice)'
+
+    def shown(hold):
+        text = metrics.text(replace(RULES, hold=hold), follower(), NOW).decode()
+        (family,) = (f for f in text_string_to_metric_families(text) if "paused_until" in f.name)
+        return [(sample.labels, sample.value) for sample in family.samples]
+
+    assert shown(Hold(A, True, because, 1, 7201)) == [({"holder": A, "because": because}, 7201)]
+    assert shown(Hold(A, True, "why", 1)) == [({"holder": A, "because": "why"}, float("inf"))]
+    assert shown(None) == []
