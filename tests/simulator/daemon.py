@@ -120,7 +120,7 @@ class Daemon(Sleeper):
         world.steps += 1
         if decision.effects:
             carry_out(decision.effects, self)
-        if len(state.peers) > len(before.peers) or state.record.config != before.record.config:
+        if len(state.peers) != len(before.peers) or state.record.config != before.record.config:
             self._know_peers(before)
         if state.role is not before.role or state.term != before.term:
             world.referees.role_changed(self, before)
@@ -140,6 +140,14 @@ class Daemon(Sleeper):
         for peer in self.state.peers:
             if peer.name not in known and peer.name in self.world.machines:
                 self.world.network.dial_at_once(self.name, peer.name)
+        for name in known:
+            if name not in rules.peers and name in self.world.machines:
+                self.later(rules.lease_ms, self._leave, name)
+
+    def _leave(self, name: Name) -> None:
+        """A real stream to a former peer ends at the latest when it was silent for a lease."""
+        if name not in self.rules.peers:
+            self.world.network.leave(self.name, name)
 
     def _fit_again(self) -> None:
         """Its cooldown is over: a primary asks for its place now."""

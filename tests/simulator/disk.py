@@ -40,6 +40,7 @@ class Disk:
             age = min(age, len(self._copies) - 1)
             self._record, self._written_in = self._copies[-1 - age]
             self._newest = self._newest and age == 0
+            self._machine.world.referees.forgot(self._machine.name)
 
     def recover(self) -> None:
         """It takes writes again: its member may lead its part of a parted pool, or be primary."""

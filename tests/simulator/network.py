@@ -171,6 +171,12 @@ class Network:
                 stream.ends = {}
                 stream.held = []
 
+    def leave(self, one: Name, other: Name) -> None:
+        """`other` is no peer of `one` any more: their stream ends after what was sent on it."""
+        stream = self._streams[one, other]
+        stream.ends, stream.held = {}, []
+        self.dial(one, other)
+
     def dial_all(self, name: Name) -> None:
         for stream in self._streams_of(name):
             self.dial(*stream.pair)

@@ -107,6 +107,9 @@ class Referees:
     def _check_token(self, init: "Init") -> None:
         if not self.majority or (self.wiped and not self.slowest.uses_lock):
             return
+        won_by = self._won_by.get(init.term)
+        if won_by and won_by.elects_itself and self.wiped:
+            return  # Only the disk of a holder knows the terms that it took alone.
         if init.term < self._token:
             self.broken(f"fencing token {init.term} after {self._token}")
         self._token = init.term
@@ -187,7 +190,7 @@ class Referees:
             self._votes.setdefault(claim.term, {})[LOCK] = claim.holder
 
     def forgot(self, name: Name) -> None:
-        """Its disk is empty."""
+        """Its disk is empty, or a backup."""
         self._configs[name] = None
 
     def _check_lists(self) -> None:
