@@ -45,6 +45,10 @@ class Kind(Enum):
     RIVAL = "rival"  # It met the leader `other`, and stays.
     FOLLOWS = "follows"  # It hears the leader `other`.
     LOST = "lost"  # It stands for election: the leader `other` was there until then.
+    # What the pool agreed on.
+    PAUSED = "paused"  # `other` keeps the scheduler.
+    UNPAUSED = "unpaused"  # The pool is not paused, or not any more.
+    GIVEN_UP = "given_up"  # An operator ended the wait for a dead holder, with --lost.
     # The scheduler.
     RUNS = "runs"
     ENDED = "ended"
@@ -85,6 +89,10 @@ PATTERNS = tuple(
         (Kind.LOST, r"no more word of (?P<other>\S+), which only others heard"),
         (Kind.LOST, r"(?P<other>\S+) resigned from term \d+: .*"),
         (Kind.LOST, r"death notice of (?P<other>\S+), term \d+"),
+        (Kind.PAUSED, r"list \d+[^;]*; lease \S+ s; paused: (?P<other>\S+) keeps .*"),
+        (Kind.UNPAUSED, r"list \d+[^;]*; lease .*"),
+        (Kind.UNPAUSED, r"the pause is over and .*"),
+        (Kind.GIVEN_UP, r"\S+ is gone, others may lead again: .*"),
         (Kind.PROBE_FAILED, r"the probe of \w+ (failed|tells nothing): .*"),
         (Kind.PROBE_FAILED, r"\w+ hangs: \d+ probes in a row failed .*"),
         (Kind.PROBE_PASSED, r"\w+ is well again"),
@@ -166,6 +174,7 @@ GRACE = 1.0  # Seconds without a scheduler beyond the promised bound: hosts are 
 CLOCK_SLACK = 2.0  # Seconds that schedulers may overlap by their members' corrected clocks.
 CLOCKS_APART = 2.0  # Seconds between two members' clocks. Half of it ends the failure.
 MUTE = 15.0  # Seconds for which votes may not count after the start of a whole pool.
+SHORTEST_RUN = 1.0  # Seconds: a scheduler that ends sooner has failed to start.
 FLAPS = 3  # So many changes of the leader within an hour that nobody ordered.
 RELAPSE = 300.0  # Seconds: what fails again so soon has not been well.
 UNKNOWN_AGE = 365 * 86_400.0  # Seconds: a copy that is said to be older has no known age.
@@ -284,6 +293,7 @@ class Run:
     after: str = ""  # The member whose scheduler was proven dead before.
     planned_end: bool = False  # By a clean stop of the member.
     cold: bool = False  # It began without any leader before.
+    failed_start: bool = False  # It ended at once.
 
 
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
@@ -331,7 +341,8 @@ def _ended(run: Run, by: Event, events: Sequence[Event]) -> Run:
     killed = by.cause == Cause.LOST_AUTHORITY.value or "deadline" in by.text
     late = killed and _was_overtaken(run, by, events)
     if by.kind is not Kind.STARTED and not late:
-        return replace(run, planned_end=by.cause == Cause.SHUTDOWN.value)
+        failed = by.kind is Kind.ENDED and run.end - run.begin < SHORTEST_RUN
+        return replace(run, planned_end=by.cause == Cause.SHUTDOWN.value, failed_start=failed)
     heard = _heard_until(run, by.at, events)
     return replace(run, end=by.at if heard is None else heard, exact=False)
 
@@ -374,18 +385,49 @@ def _heard_until(run: Run, limit: float, events: Sequence[Event]) -> float | Non
 def no_scheduler(
     runs: Sequence[Run], events: Sequence[Event], present: Present, limits: Limits
 ) -> Iterator[Failure]:
-    """Longer than the promised bound."""
+    """Longer than the promised bound. A failed start ends no gap; time in a pause is left out."""
     lost = [e for e in events if e.kind is Kind.LOST and e.cause not in PROVEN]
+    lost = [event for event in lost if not _led_without_scheduler(event, runs)]
+    pauses = list(_pauses(events, present))
     last: Run | None = None
     for run in runs:
         last = _last_heard(last, lost, run.begin)
-        if last is not None:
-            limit = limits.bound + GRACE + run.doubt + last.doubt
-            if run.begin - last.end > limit and not _pool_was_stopped(last, run, events):
-                yield _gap(last, run, limits)
+        if last is not None and not _pool_was_stopped(last, run, events):
+            if run.failed_start:
+                continue
+            seconds = _outside(pauses, last.end, run.begin)
+            if seconds > limits.bound + GRACE + run.doubt + last.doubt:
+                yield _gap(last, run, seconds, limits)
         if last is None or run.end > last.end:
             last = run
     yield from _none_now(_last_heard(last, lost, present.now), events, present, limits)
+
+
+def _led_without_scheduler(lost: Event, runs: Sequence[Run]) -> bool:
+    """Whether the last start of this lost leader had failed: its Alives prove no scheduler."""
+    place = bisect_right(runs, lost.at, key=lambda run: run.begin)
+    last = runs[place - 1] if place else None
+    return last is not None and last.failed_start and last.member == lost.other
+
+
+def _pauses(events: Sequence[Event], present: Present) -> Iterator[tuple[float, float]]:
+    """The begin and the end of each pause. One whose end is not known hides no failure."""
+    pause: Event | None = None
+    for event in events:
+        if pause is None:
+            pause = event if event.kind is Kind.PAUSED else None
+        elif event.kind in {Kind.UNPAUSED, Kind.GIVEN_UP} or (
+            event.kind is Kind.LEADS and event.member != pause.other
+        ):
+            yield pause.at, event.at
+            pause = None
+    if pause is not None and present.paused_since is not None:
+        yield pause.at, present.now
+
+
+def _outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
+    """The seconds from `begin` to `end` in which the pool was not paused."""
+    return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in pauses)
 
 
 def _none_now(
@@ -398,7 +440,8 @@ def _none_now(
     if last is not None:
         text += f"; the last one was that of {last.member}"
         begin = last.end
-        if present.now - begin <= limits.bound + GRACE + last.doubt:
+        seconds = _outside(_pauses(events, present), begin, present.now)
+        if seconds <= limits.bound + GRACE + last.doubt:
             return
         if present.paused_since is not None and begin >= present.paused_since - last.doubt:
             return  # Somebody works on it.
@@ -432,14 +475,17 @@ def _pool_was_stopped(last: Run, run: Run, events: Sequence[Event]) -> bool:
     """Whether an operator stopped the whole pool: who says anything before the next scheduler has
     started again.
     """
+    if not (last.planned_end and run.cold):
+        return False
     between = [event for event in events if last.end < event.at <= run.begin]
     started = {event.member for event in between if event.kind is Kind.STARTED}
-    return last.planned_end and run.cold and {event.member for event in between} == started
+    return {event.member for event in between} == started
 
 
-def _gap(last: Run, run: Run, limits: Limits) -> Failure:
+def _gap(last: Run, run: Run, seconds: float, limits: Limits) -> Failure:
+    paused = " outside a pause" if seconds < run.begin - last.end else ""
     text = (
-        f"no scheduler ran for {run.begin - last.end:.0f} s (a failover may take"
+        f"no scheduler ran for {seconds:.0f} s{paused} (a failover may take"
         f" {limits.bound:.1f} s); the last one was that of {last.member}, the next that of"
         f" {run.member}"
     )
@@ -495,7 +541,7 @@ UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cau
 
 def flapping(events: Sequence[Event], present: Present) -> Iterator[Failure]:
     """The leader changes again and again, and nobody ordered it."""
-    changes = [e for e in events if e.kind is Kind.LEADS and e.cause in UNPLANNED]
+    changes = list(_unordered_changes(events))
     spans = [
         Failure(What.FLAPPING, "", first.at, last.at)
         for first, last in zip(changes, changes[FLAPS - 1 :], strict=False)
@@ -508,6 +554,18 @@ def flapping(events: Sequence[Event], present: Present) -> Iterator[Failure]:
             f" last {counted[-1].member} took over: {counted[-1].text}"
         )
         yield lasting(replace(span, text=text), present.now, HOUR)
+
+
+def _unordered_changes(events: Sequence[Event]) -> Iterator[Event]:
+    """The first leader after `resume --lost` or `enable --lost` was ordered."""
+    ordered = False
+    for event in events:
+        if event.kind is Kind.GIVEN_UP:
+            ordered = True
+        elif event.kind is Kind.LEADS:
+            if event.cause in UNPLANNED and not ordered:
+                yield event
+            ordered = False
 
 
 def handovers(events: Sequence[Event]) -> Iterator[Failure]:

@@ -328,3 +328,49 @@ def test_a_forgotten_pause() -> None:
     found = {failure.what: failure for failure in find(day._events({}), present, LIMITS)}
     assert found[What.PAUSED].text == "nobody takes over: why"
     assert What.NO_SCHEDULER not in found or found[What.NO_SCHEDULER].end is not None
+
+
+def failed_starts(member: str, *times: float) -> list[Event]:
+    lives = ((0, Kind.RUNS), (0.005, Kind.ENDED))
+    return [at(when + later, member, kind) for when in times for later, kind in lives]
+
+
+def test_a_start_that_dies_at_once_is_no_recovery() -> None:
+    """One gap, also if the leader that tries in vain is lost."""
+    events = [at(0, "cm1", Kind.RUNS), at(100, "cm1", Kind.ENDED)]
+    events += failed_starts("cm1", 101, 109, 125)
+    assert whats(find(events, present(126), LIMITS)) == [(What.NO_SCHEDULER, 100, None)]
+    events += [at(135, "cm2", Kind.LOST, other="cm1", cause="silence"), at(138, "cm2", Kind.RUNS)]
+    assert whats(find(events, present(200, "cm2"), LIMITS)) == [(What.NO_SCHEDULER, 100, 138)]
+
+
+def test_a_crash_loop_at_the_first_start() -> None:
+    """The gap begins with the first failed start."""
+    events = [*failed_starts("cm1", *range(100, 117, 2)), at(117, "cm1", Kind.RUNS)]
+    assert whats(find(events, present(200, "cm1"), LIMITS)) == [(What.NO_SCHEDULER, 100.005, 117)]
+
+
+def test_time_in_a_pause_does_not_count() -> None:
+    """Not while it lasts, and not later. The time after it counts."""
+    events = [at(0, "cm1", Kind.RUNS), at(90, "cm1", Kind.PAUSED), at(100, "cm1", Kind.ENDED)]
+    paused = replace(present(160, "cm1"), paused_since=90)
+    assert not find([*events, at(150, "cm1", Kind.RUNS)], paused, LIMITS)
+    events.append(at(200, "cm1", Kind.UNPAUSED))
+    assert not find(events, present(201), LIMITS)
+    assert not find([*events, at(201, "cm1", Kind.RUNS)], present(300, "cm1"), LIMITS)
+    (late,) = find([*events, at(230, "cm1", Kind.RUNS)], present(300, "cm1"), LIMITS)
+    assert "for 30 s outside a pause" in late.text
+
+
+def test_the_lines_of_a_real_pause_are_understood() -> None:
+    """As the election writes them."""
+    entries = [*lived("held_paused").entries, *lived("held_disabled").entries]
+    kinds = {event.kind for entry in entries if (event := event_of(entry, Source("cm1", 2e9)))}
+    assert {Kind.PAUSED, Kind.UNPAUSED, Kind.GIVEN_UP} <= kinds
+
+
+def test_the_change_after_a_lost_holder_was_ordered() -> None:
+    """Only that one."""
+    events = [at(when, "cm1", Kind.LEADS, cause="silence") for when in (100, 200, 300, 400)]
+    (found,) = find([*events, at(199, "cm2", Kind.GIVEN_UP)], present(500, "cm1"), LIMITS)
+    assert "changed 3 times" in found.text
