@@ -34,6 +34,7 @@ from hadelect.core.text import (
     Reason,
     Topic,
     because,
+    held,
     hindrance,
     reason,
     refused,
@@ -107,12 +108,12 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     elif rules.witness:
         yield hindrance(Topic.WITNESS)
     else:
-        held = tuple(obstacles(rules, state, now))
-        yield from (line for line in held if not passes(state, line))
+        found = tuple(obstacles(rules, state, now))
+        yield from (line for line in found if not passes(state, line))
         if state.fitness.unready:
             yield hindrance(Topic.NOT_READY, because=state.fitness.unready)
         yield from waiting(rules, state, now)
-        yield from (line for line in held if passes(state, line))
+        yield from (line for line in found if passes(state, line))
         yield from voters_lines(rules, state, now)
         yield from what_would_help(rules, state, now)
     yield from peer_lines(rules, state, now)
@@ -359,6 +360,8 @@ def usefulness(rules: Rules, state: State, peer: PeerView, now: Millis) -> Itera
         hears = str(said.leader)
         yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=said.term)
     why = could_not_lead(said) if peer.name in rules.identity.members else ""
+    if rules.hold and why == held(rules.hold):  # True of every standby; the promise says it.
+        return
     if why:
         yield reason(Topic.PEER_COULD_NOT_LEAD, peer=peer.name, because=why)
     elif said.unready_because:

@@ -417,10 +417,13 @@ def fit_members(rules: Rules, state: State, now: Millis) -> int:
 
 
 def failures_left(rules: Rules, state: State, now: Millis) -> int:
-    """How many more members may fail before nobody can lead."""
+    """How many more members may fail before nobody can lead. Mute voters do not count."""
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
-        left = min(left, electors_heard(rules, state, now) - rules.majority)
+        mute = [p.name for p in state.peers if p.standing and p.standing.mute]
+        mute += [rules.me] if now < state.mute_until else []
+        voting = {rules.me, *reached(rules, state, now)}.difference(mute)
+        left = min(left, len(voting.intersection(rules.electorates[0])) - rules.majority)
     return max(0, left)
 
 

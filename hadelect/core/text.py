@@ -501,7 +501,7 @@ REASONS: dict[Topic, str] = {
     Topic.HAS_LOCK: "has the lock on the shared file system",
     Topic.CONTROLLEE: "{name} is {state}; restarts here: {restarts}",
     Topic.CONTROLLEE_ENDS: "ends of {name} within {window_seconds:g} s: {count}; at {limit} this"
-    " member is unfit",
+    " member hands over; if no other member could lead, it stays fit and tries again",
     Topic.LEFT_ALONE: "{name} has ended, and is not started again while the pool is paused:"
     " `hadelect restart` starts it",
     Topic.RESTARTS_AT: "{name} is started again here",

@@ -150,6 +150,7 @@ def test_a_leader_with_trouble_of_its_own() -> None:
     said = lines(member)
     assert "NEGOTIATOR is started again here (0.2 s left)" in said
     assert any(line.startswith("ends of NEGOTIATOR within 300 s: 2; at 3") for line in said)
+    assert any(line.endswith("it stays fit and tries again") for line in said)
     assert Topic.ACKS not in topics(member)  # Arbitration none counts none.
     higher = standing(leader=A, term=member.state.term, known_term=Term(640))
     ack(member, B, known_term=higher.known_term)
@@ -450,3 +451,21 @@ def test_a_paused_leader_misses_no_voters() -> None:
     found = {line.topic for line in told}
     assert Topic.NO_SUCCESSOR in found
     assert Topic.SURVIVORS_MISSING not in found
+
+
+def test_a_mute_voter_is_no_reserve() -> None:
+    """Its vote does not count yet, whether it is a peer or this member."""
+    member = leader_of(rules_of(), B, C)
+    mute = replace(member.state, mute_until=Millis(member.now + 1))
+    assert failures_left(member.rules, mute, member.now) == 0
+    member.hear(C, Report(standing(mute=True)))
+    assert failures_left(member.rules, member.state, member.now) == 0
+
+
+def test_a_pause_is_not_repeated_for_each_peer() -> None:
+    """It says nothing about that peer."""
+    member = leader_of(rules_of(), B, C)
+    member.hear(C, Report(standing(fit=False, unfit_because=f"paused: {A} keeps the scheduler")))
+    paused = replace(member.rules, hold=Hold(A, untouched=True, because="work", since=0, until=0))
+    told = explain(paused, member.state, member.now)
+    assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in told]
