@@ -37,7 +37,7 @@ from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, judge_pool
+from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, is_held_back, judge_pool
 from hadelect.runtime.admin.status import explain_dict, status_dict
 
 STALE_SECONDS = 3.0
@@ -59,12 +59,13 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     if watch:
         watch_pool(pool, form)
         return
-    view = merge_answers(asyncio.run(ask(pool)))
+    answers = asyncio.run(ask(pool))
+    view = merge_answers(answers)
     health = judge_pool(view)
     if form == "json":
         click.echo(json.dumps(status_dict(view), indent=2))
     else:
-        console().print(pool_table(view, health))
+        console().print(pool_table(view, health, local=answers.local))
     sys.exit(health.code)
 
 
@@ -99,7 +100,7 @@ async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> N
         if as_json:
             click.echo(json.dumps(status_dict(view)))
         else:
-            screen.print(pool_table(view, judge_pool(view)), "")
+            screen.print(pool_table(view, judge_pool(view), local=answers.local), "")
 
 
 async def _redraw(pool: PoolView, screen: Console) -> None:
@@ -124,16 +125,16 @@ def picture(newest: Answers | None, silent_since: float | None, now: float) -> R
         text = "asking …" if silent_since is None else "nobody has answered yet"
         return Text(text, style="bold red" if silent_since is not None else "dim")
     view = merge_answers(newest)
+    table = pool_table(view, judge_pool(view), local=newest.local)
     old = now - newest.at
     if old > STALE_SECONDS or silent_since is not None:
         banner = Text(
             f"STALE: nobody answers; this was so {age(old)} ago", style="bold white on red"
         )
-        table = pool_table(view, judge_pool(view))
         return Group(banner, Styled(table, "dim"), Text("Ctrl-C ends", style="dim"))
     source = f"said by {view.answered_by}" + ("" if newest.local else " and others over the net")
     foot = Text(f"{age(max(old, 0))} old, {source}; Ctrl-C ends", style="dim")
-    return Group(pool_table(view, judge_pool(view)), foot)
+    return Group(table, foot)
 
 
 # --- hadelect explain ---
@@ -258,10 +259,11 @@ def console() -> Console:
     return Output(highlight=False, width=PIPE_WIDTH, no_color=True)
 
 
-def pool_table(view: StatusReply, health: Health) -> RenderableType:
+def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> RenderableType:
+    """`local`: the view is that of the member on this machine."""
     parts: list[RenderableType] = [_headline(view, health)]
     parts += [Text(line, style=_COLOURS[health.code]) for line in health.fault_lines()]
-    parts.append(Members(view))
+    parts.append(Members(view, view.answered_by if local else ""))
     parts += [Text(f"warning: {text}", style="yellow") for text in view.warnings]
     return Group(*parts)
 
@@ -277,11 +279,12 @@ class Members:
     """One row per member, in the widest layout that fits the terminal."""
 
     view: StatusReply
+    me: str  # The member that is shown as `self`; "" = none.
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
         layouts = [("", 2), ("", 1), (ending, 1)]
-        tables = [_members(self.view, hidden, gap) for hidden, gap in layouts]
+        tables = [_members(self.view, self.me, hidden, gap) for hidden, gap in layouts]
         fitting = (t for t in tables if _width(console, options, t) <= options.max_width)
         yield next(fitting, tables[-1])
 
@@ -299,9 +302,9 @@ def _common_ending(names: list[str]) -> str:
     return endings.pop()
 
 
-def _members(view: StatusReply, hidden: str, gap: int) -> Table:
+def _members(view: StatusReply, me: str, hidden: str, gap: int) -> Table:
     versions = {row.version for row in view.members if row.version}
-    rows = [_cells(row, view, hidden) for row in view.members]
+    rows = [_cells(row, view, me, hidden) for row in view.members]
     for row in rows:
         if not any(each.HasField("replica") for each in view.members):
             del row["STATE"]
@@ -331,7 +334,7 @@ def _reached(view: StatusReply) -> str:
     return "all members" if reached == listed else f"the {reached} of {listed} members reached"
 
 
-def _cells(row: MemberStatus, view: StatusReply, hidden: str) -> dict[str, str | Text]:
+def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[str, str | Text]:
     known = row.HasField("last_heard_seconds") or row.reachable
     drained = Text("yes", style="yellow") if row.drained else "no"
     bold = "bold" if row.member == view.leader else ""
@@ -346,9 +349,9 @@ def _cells(row: MemberStatus, view: StatusReply, hidden: str) -> dict[str, str |
         "TERM": str(row.term or "-"),
         "CONTROLLEE": _controllee(row),
         "STATE": _state(row),
-        "FIT": _fit(row),
+        "FIT": "-" if is_held_back(view, row) else _fit(row),
         "DRAINED": drained if known else "-",
-        "HEARD": _heard(row, view),
+        "HEARD": _heard(row, me),
         "VERSION": row.version or "-",
     }
 
@@ -387,8 +390,8 @@ def _fit(row: MemberStatus) -> Text:
     return Text("yes") if row.fit else Text("NO", style="red")
 
 
-def _heard(row: MemberStatus, view: StatusReply) -> str:
-    if row.member == view.answered_by:
+def _heard(row: MemberStatus, me: str) -> str:
+    if row.member == me:
         return "self"
     if not row.HasField("last_heard_seconds"):
         return "-" if row.version else "never"  # A peer proven dead was heard once.

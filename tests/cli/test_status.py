@@ -272,3 +272,12 @@ def _frozen_socket(pool: Pool) -> socket.socket:
     listener.bind(str(pool.socket))
     listener.listen()
     return listener
+
+
+def test_a_member_on_another_machine_is_not_self(pool: Pool, hadelect: Terminal) -> None:
+    """No member of the pool answers on this machine."""
+    for place, name in enumerate(pool.names):
+        pool.remote(place, healthy(pool.names, name))
+    answer = hadelect("status")
+    assert answer.code == 0
+    assert "self" not in answer.out.split()

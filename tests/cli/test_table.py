@@ -110,3 +110,10 @@ def test_the_copy_of_a_member_that_is_away() -> None:
 def test_age(seconds: float, words: str) -> None:
     """A length of time is short and has a fitting unit."""
     assert age(seconds) == words
+
+
+def test_standbys_in_a_pause_are_not_shown_as_unfit() -> None:
+    """They may not lead, but nothing is known to be wrong with them."""
+    reply = worst(CLUSTER)
+    reply.paused.holder = CLUSTER[1]
+    assert not any(" NO " in line for line in drawn(reply, 120))

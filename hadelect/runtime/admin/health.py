@@ -109,9 +109,7 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
     """All that is wrong with this pool, the worst first."""
     faults = []
     if leader is not None and leader.controllee.state != RUNNING:
-        idle = view.paused.untouched and leader.controllee.state == "stopped"
-        hint = " (`hadelect restart` starts it)" if idle else ""
-        faults.append(_controllee_text(leader) + hint)
+        faults.append(_controllee_text(leader) + _how_it_starts(view, leader))
     if paused := view.HasField("paused"):
         faults.append("nobody takes over")
     if leader is not None and leader.replica.problem:  # A warning says which problem.
@@ -122,6 +120,25 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
         if fault and not (paused and row.reachable and not row.fit):
             faults.append(fault)
     return faults
+
+
+def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
+    """Advice for a leader whose controllee does not run; empty if there is none."""
+    if leader.controllee.state != "stopped":
+        return ""
+    if view.paused.untouched:
+        return " (`hadelect restart` starts it)"
+    if leader.controllee.restarts and list(filter(_could_lead, view.members)) == [leader]:
+        return (
+            "; it is tried again, as no other member could lead; once it is repaired,"
+            f" `hadelect retry {leader.member}` starts it at once"
+        )
+    return ""
+
+
+def is_held_back(view: StatusReply, row: MemberStatus) -> bool:
+    """Whether a pause or `disable` keeps this member from leading. That hides its own fitness."""
+    return view.HasField("paused") and row.member != view.paused.holder and not row.witness
 
 
 def _broken_links(view: StatusReply) -> list[str]:

@@ -49,7 +49,7 @@ from hadelect.pb.control_pb2 import (
     ReplicaStatus,
     StatusReply,
 )
-from hadelect.runtime.admin.health import NOBODY_FIT, UNREACHABLE, judge_pool
+from hadelect.runtime.admin.health import NOBODY_FIT, UNREACHABLE, is_held_back, judge_pool
 from hadelect.runtime.net.encoding import hold
 
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
@@ -92,14 +92,17 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     known = rules.hold
     until = f" until {stamp_of(known.until)}" if known.until else ""
     words = f"{held(known)} since {stamp_of(known.since)}{until}: {known.because}"
-    gone = not rules.holds and not leader_lives(state, now)
-    if gone and known.until:  # The others wait a fifth longer than the holder.
+    holder = known.holder
+    if rules.holds or leader_lives(state, now):
+        return f"{words}; `{end_of(known)}` ends this"
+    if holder in reached(rules, state, now):
+        return f"{words}; {holder} does not lead yet: `hadelect explain {holder}` says why"
+    if known.until:  # The others wait a fifth longer than the holder.
         free_at = known.until + (known.until - known.since) // 5
         words += f"; without its holder it ends by itself, not before {stamp_of(free_at)}"
-    return f"{words}; " + (
-        f"if that machine is gone for good: `{end_of(known)} --lost {known.holder}`"
-        if gone
-        else f"`{end_of(known)}` ends this"
+    return (
+        f"{words}; {holder} does not answer: start hadelect there, or repair its network; if that"
+        f" machine is gone for good, switch it off, then type `{end_of(known)} --lost {holder}`"
     )
 
 
@@ -238,7 +241,7 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
     yield from (because(told) for told in misfits(rules, state))
     yield from replica_warnings(rules, state)
     led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
-    if not led and not _is_shut_out(rules, state) and not _anybody_fit(rules, state, now):
+    if not (led or paused or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
         yield NOBODY_FIT
 
 
@@ -394,8 +397,8 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
         "",
     ]
     width = max(len(row.member) for row in reply.members)
-    lines += [f"{row.member:<{width}}  {_row_words(row)}" for row in reply.members]
-    lines += ["", *explanation, ""]
+    lines += [f"{row.member:<{width}}  {_row_words(reply, row)}" for row in reply.members]
+    lines += ["", *(line for line in explanation if f"promise: {reply.promise}" not in line), ""]
     lines += [*(f"warning: {warning}" for warning in reply.warnings)]
     health = judge_pool(reply)
     is_member = any(row.member == reply.answered_by for row in reply.members)
@@ -405,7 +408,7 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
     return "\n".join(lines).rstrip() + "\n"
 
 
-def _row_words(row: MemberStatus) -> str:
+def _row_words(reply: StatusReply, row: MemberStatus) -> str:
     words = [row.role]
     if row.controllee.state:
         words.append(f"{row.controllee.name} {row.controllee.state}")
@@ -414,7 +417,7 @@ def _row_words(row: MemberStatus) -> str:
     why = f": {row.drained_because}" if row.drained_because else ""
     words += [f"drained{why}"] if row.drained else []
     words += ["mute"] if row.mute else []
-    words += [row.unfit_because] if row.unfit_because else []
+    words += [row.unfit_because] if row.unfit_because and not is_held_back(reply, row) else []
     if row.role == UNREACHABLE:
         heard = row.HasField("last_heard_seconds")
         words = [

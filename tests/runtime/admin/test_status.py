@@ -308,3 +308,36 @@ def test_a_timed_pause_whose_holder_is_silent() -> None:
     (said,) = hold_warning(status_of(facts, {}, follower(), Millis(NOW + 9000)))
     assert "it ends by itself, not before 1970-01-01T01:00:00Z" in said
     assert f"`hadelect resume --lost {A}`" in said
+
+
+PAUSE = Hold(A, untouched=True, because="upgrade (alice)", since=0, until=0)
+PAUSED = replace(FACTS, rules=replace(RULES, hold=PAUSE))
+
+
+def test_the_safe_way_comes_first_for_a_silent_holder() -> None:
+    """And it is the last line: the others are not unfit."""
+    said = status_of(PAUSED, {}, follower(), Millis(NOW + 9000)).warnings[-1]
+    steps = [f"{A} does not answer", "start hadelect there", "switch it off", "--lost"]
+    assert sorted(steps, key=said.index) == steps
+
+
+def test_a_holder_that_answers_is_not_lost() -> None:
+    """It has just started, say."""
+    (said,) = hold_warning(status_of(PAUSED, {}, replace(follower(), leader=None), NOW))
+    assert said.endswith(f"`hadelect explain {A}` says why")
+
+
+def test_the_page_does_not_repeat_a_pause() -> None:
+    """The promise and the warning say it."""
+    reply = status_of(PAUSED, {}, follower(), NOW)
+    assert page(reply, [f"- promise: {reply.promise}"]).count("keeps the scheduler") == 2
+
+
+def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
+    """It does not give up, and an operator can shorten the wait."""
+    reply = status_of(FACTS, {}, follower(), NOW)
+    reply.members[0].controllee.state = "stopped"
+    reply.members[1].fit = False
+    fault = judge_pool(reply).faults[0]
+    assert "it is tried again" in fault
+    assert f"`hadelect retry {A}`" in fault
