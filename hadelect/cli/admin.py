@@ -37,7 +37,7 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, print_line
-from hadelect.cli.targets import loaded, pool_of
+from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_control_socket
 from hadelect.config.model import PoolView
@@ -59,7 +59,7 @@ RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.
 GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its controllee may take its time to stop.
-RELOAD_SECONDS = 15.0  # After 10 s the member itself says that its files hang.
+RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
 
 
 # --- What all of them share, and `hadelect member` and `state` ---
@@ -154,7 +154,7 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """Move the leadership and its controllee to another member, without overlap."""
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     to = await entry_of(pool, to)
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
     return await move(pool, request)
@@ -245,7 +245,7 @@ def _leader(answers: Answers) -> MemberStatus | None:
 @order
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:
     """Keep MEMBER from leading until it is undrained; a leader hands over first."""
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     member = await entry_of(pool, member)
     return await send(pool, DrainRequest(member=member, reason=reason, force=force))
 
@@ -256,7 +256,7 @@ async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> 
 @order
 async def undrain(source: ConfigSource, member: str, reason: str) -> CommandReply:
     """Let MEMBER lead again."""
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     member = await entry_of(pool, member)
     reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
     await warn_if_unfit(pool.control_socket, member)
@@ -273,7 +273,7 @@ async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
 
     It reads its configuration again first.
     """
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     return await send(pool, RetryRequest(member=await entry_of(pool, member), reason=reason))
 
 
@@ -286,7 +286,7 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
     """Stop the scheduler and start it again on MEMBER, which must be the leader (the default). The
     leader stays, and this counts as no failure. It starts with what `hadelect reload` has read.
     """
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     member = await entry_of(pool, member)
     request = RestartRequest(member=member, reason=reason, wait_seconds=wait)
     reply = await send(pool, request, wait)
@@ -327,7 +327,7 @@ async def pause(source: ConfigSource, seconds: int | None, reason: str) -> Comma
     --for, the others also end the pause by themselves after 1.2 times its length.
     """
     request = HoldRequest(begin=True, untouched=True, seconds=seconds or 0, reason=reason)
-    return await _hold(pool_of(source), request)
+    return await _hold(pool_to_change(source), request)
 
 
 @click.command()
@@ -340,7 +340,7 @@ async def disable(source: ConfigSource, on: str, reason: str) -> CommandReply:
     That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
     This begins only when all members and witnesses have it; a missing one is named.
     """
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     to = await entry_of(pool, on)
     if to and to not in {row.member for row in leaders(merge_answers(await ask(pool)))}:
         request = HandoverRequest(to=to, reason=reason, wait_seconds=ORDER_SECONDS)
@@ -366,7 +366,7 @@ async def resume(source: ConfigSource, lost: str, reason: str) -> CommandReply:
     sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
     without that, after 1.2 times its length.
     """
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     return await _hold(pool, HoldRequest(lost=await entry_of(pool, lost), reason=reason))
 
 
@@ -376,7 +376,7 @@ async def resume(source: ConfigSource, lost: str, reason: str) -> CommandReply:
 @order
 async def enable(source: ConfigSource, lost: str, reason: str) -> CommandReply:
     """High availability again: the scheduler goes on where it runs, and others may take over."""
-    pool = pool_of(source)
+    pool = pool_to_change(source)
     return await _hold(pool, HoldRequest(lost=await entry_of(pool, lost), reason=reason))
 
 

@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 import click
 
 from hadelect import __version__
-from hadelect.cli.admin import ORDER_SECONDS, move, order, print_reply, send, with_exit_codes
+from hadelect.cli.admin import ORDER_SECONDS, move, print_reply, send, with_exit_codes
 from hadelect.cli.client import ask_all, send_here, warn_of_hold
 from hadelect.cli.options import (
     Command,
@@ -26,7 +26,7 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.cli.targets import meant, pool_of
+from hadelect.cli.targets import meant, pool_of, pool_to_change
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.config.model import Address, PoolView
@@ -171,7 +171,7 @@ def change(wanted: Callable[..., PoolProposal]) -> Command:
         force: bool = False,
         **given: object,
     ) -> NoReturn:
-        pool = pool_of(source)
+        pool = pool_to_change(source)
         status = asyncio.run(_status(pool))
         new, now = wanted(status.agreed, **given), status.agreed.now
         if new == now:
@@ -388,18 +388,34 @@ def _known(given: str, now: PoolProposal) -> str:
 @member.command()
 @click.option("--lost", multiple=True, metavar="MEMBER", help="Gone for good; may be repeated.")
 @reason_option(required=True)
-@order
-async def force(source: ConfigSource, lost: tuple[str, ...], reason: str) -> CommandReply:
+@format_option
+@config_options
+@with_exit_codes
+def force(source: ConfigSource, lost: tuple[str, ...], reason: str, form: str) -> NoReturn:
     """Go on without members that are gone for good, when no majority is left. The last resort.
 
     If one of them still runs, two pools run, each with a scheduler: switch them off first.
     """
-    pool = pool_of(source)
-    status = await _status(pool)
-    if not lost:
-        silent = " ".join(row.member for row in status.members if not row.reachable)
-        print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
-        words = "type the names of those that are gone for good, and switched off"
-        lost = tuple(click.prompt(words, err=True).replace(",", " ").split())
-    names = [_known(name, status.agreed.now) for name in lost]
-    return await send(pool, ChangeMembersRequest(lost=names, reason=reason))
+    pool = pool_to_change(source)
+    status = asyncio.run(_status(pool))
+    now = status.agreed.now
+    names = [_known(name, now) for name in lost or _ask_for_the_lost(status)]
+    reply = asyncio.run(send(pool, ChangeMembersRequest(lost=names, reason=reason)))
+    code = print_reply(reply, form)
+    if reply.ok and form != "json":
+        _print_files(pool, functools.reduce(_with_instead, names, now))
+    sys.exit(code)
+
+
+def _ask_for_the_lost(status: StatusReply) -> list[str]:
+    """Raises Failure (130) if nobody types an answer."""
+    silent = " ".join(row.member for row in status.members if not row.reachable)
+    print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
+    words = "type the names of those that are gone for good, and switched off"
+    try:
+        typed: str = click.prompt(words, err=True)
+    except click.Abort:
+        print_line("", err=True)
+        text = "nothing was done; without a terminal, name each of them with --lost MEMBER"
+        raise Failure(text, Exit.INTERRUPTED) from None
+    return typed.replace(",", " ").split()

@@ -35,6 +35,17 @@ def pool_of(source: ConfigSource) -> PoolView:
     return loaded(load_pool, source.path, source.settings)
 
 
+def pool_to_change(source: ConfigSource) -> PoolView:
+    """As `pool_of`, for a command that changes the pool. Raises Failure (78)."""
+    try:
+        return pool_of(source)
+    except Failure as failure:
+        advice = (
+            "nothing was done: correct the configuration, or type the command on another member"
+        )
+        raise Failure(f"{failure.message}\n{advice}", Exit.CONFIG) from failure
+
+
 def pool_to_ask(source: ConfigSource) -> PoolView:
     """As `pool_of`, also if the configuration is broken but a member runs here: then one line
     on stderr says what is broken.

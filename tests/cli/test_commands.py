@@ -317,3 +317,12 @@ def test_a_member_that_dies_meanwhile(pool: Pool, hadelect: Terminal) -> None:
     killer.join()
     assert answer.code in {1, 3}
     assert len(answer.err.splitlines()) == 1
+
+
+def test_an_order_with_a_broken_file(pool: Pool, hadelect: Terminal) -> None:
+    """It says that nothing was done, and how to go on."""
+    pool.config.write_text("this is no setting\n")
+    answer = hadelect("drain", pool.names[0])
+    assert answer.code == 78
+    assert "nothing was done" in answer.err
+    assert "on another member" in answer.err

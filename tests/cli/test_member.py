@@ -324,10 +324,12 @@ def test_apply_with_nothing_to_do(agreed: Agreed, hadelect: Terminal) -> None:
 
 
 def test_force(agreed: Agreed, hadelect: Terminal) -> None:
-    """Only the names of the lost are sent."""
-    _, two, three, _ = agreed.names
+    """Only the names of the lost are sent. The answer ends with the line to write."""
+    one, two, three, _ = agreed.names
     answer = hadelect("member force", "--lost", two, "--lost", "127.0.0.3", "--reason", "fire")
-    assert (answer.code, answer.out) == (0, "as you say\n")
+    assert answer.code == 0
+    assert answer.out.startswith("as you say\n")
+    assert f"  HAD_LIST = {one}\n" in answer.out
     asked = agreed.asked
     assert (list(asked.lost), list(asked.members)) == ([two, three], [])
     assert (asked.reason, asked.operator) == ("fire", "alice")
@@ -344,6 +346,14 @@ def test_force_asks_for_the_names(agreed: Agreed, hadelect: Terminal) -> None:
     assert answer.code == 0, answer.err
     assert f"not heard: {two} {three}\n" in answer.err
     assert list(agreed.asked.lost) == [two, three]
+
+
+def test_force_without_input(agreed: Agreed, hadelect: Terminal) -> None:
+    """A script is told which option it needs."""
+    answer = hadelect("member force", "--reason", "fire")
+    assert answer.code == 130
+    assert "--lost MEMBER" in answer.err
+    assert agreed.local.asked == []
 
 
 def test_force_wants_a_reason(agreed: Agreed, hadelect: Terminal) -> None:
