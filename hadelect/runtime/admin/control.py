@@ -182,6 +182,7 @@ RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replicat
 MAX_REASON = 500
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
+REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
 HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
 
 
@@ -439,13 +440,18 @@ class Commands:
             return self._late(patience)
         if not answer.ok or lost:
             return self._reply(answer.ok, answer.text)
-        with contextlib.suppress(TimeoutError):  # So that they may take over, or lead, at once.
-            async with asyncio.timeout(AGREE_SECONDS):
-                await self._driver.until(self._all_know)
+        await self._wait_until_all_know(
+            AGREE_SECONDS
+        )  # So that they may take over, or lead, at once.
         silent = self._silent()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
         done = held(wanted) if wanted else "others may lead again"
         return self._reply(True, done + words)
+
+    async def _wait_until_all_know(self, seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._driver.until(self._all_know)
 
     def _all_know(self, state: State) -> bool:
         """Whether all that are there have said that they know the configuration that we have."""
@@ -480,11 +486,13 @@ class Commands:
 
         try:
             async with asyncio.timeout(AGREE_SECONDS):
-                state = await self._driver.until(is_agreed)
+                await self._driver.until(is_agreed)
         except TimeoutError:
             lease.outcome = "proposed"
             lease.remedy = "the pool has not agreed yet; see `hadelect member list`"
             return
+        await self._wait_until_all_know(REPORT_SECONDS)
+        state = self._driver.state
         config = state.record.config
         assert config is not None
         others = [
