@@ -14,6 +14,9 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from hadelect.runtime.fields import put_version
+from hadelect.runtime.wire import Wire
+
 from hadelect.core import messages as say
 from hadelect.core.replication.events import Advert
 from hadelect.core.versions import End, Line, Replica, Version
@@ -33,8 +36,6 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.peers import LocalMember, MessageSealer, Seal, transcript
-from hadelect.runtime.fields import put_version
-from hadelect.runtime.wire import Wire
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
