@@ -195,12 +195,18 @@ def step(own: Rules, state: State, event: Event, now: Millis) -> Decision:
         heard = Decision(pool_config.with_new_file(own, state, event.rules))
         event = replace(event, rules=pool_config.rules_in_force(event.rules, state))
     if type(event) is PeerRefused and heard.state.record.config != state.record.config:
-        return heard  # It was refused by the list that we had: it connects again.
+        # It was refused by the list that we had: it connects again.
+        return follow_hold(own, state, heard)
     ready = pool_config.with_guests(own, heard.state)
     handled = handle(pool_config.rules_in_force(own, ready), ready, event)
     settled = pool_config.go_on(own, handled.state)
     decided = Decision(settled.state, heard.effects + handled.effects + settled.effects)
-    if decided.state.record is state.record or hold_of(decided.state) == hold_of(state):
+    return follow_hold(own, state, decided)
+
+
+def follow_hold(own: Rules, before: State, decided: Decision) -> Decision:
+    """If a hold has begun or ended in this step, treat the controllee accordingly."""
+    if decided.state.record is before.record or hold_of(decided.state) == hold_of(before):
         return decided
     new = pool_config.rules_in_force(own, decided.state)
     return decided.then(lambda s: controllee.on_hold_changed(new, s))

@@ -550,8 +550,11 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
         return all(name in offer.holders for name in there)
     if not new.has_majority((own.me, *offer.holders)):
         return False
+    acked = leading.acked
+    if new.lease_ms > rules_in_force(own, state).lease_ms:  # Only a disk that has it can ack it.
+        acked = tuple([ack for ack in acked if ack[0] in offer.holders])
     # Its present authority comes from the old lists alone, which the next value no longer counts.
-    return new.is_alone or majority_until(new, leading.acked) >= leading.authority_until
+    return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
 def awaited(own: Rules, offer: Offer) -> list[Name]:

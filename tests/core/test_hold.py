@@ -278,6 +278,13 @@ def test_a_scheduler_starts_again_though_another_member_ends_the_pause():
     assert of(told + leader.wait(100), Start)
 
 
+def test_a_scheduler_starts_again_though_a_refused_hello_ends_the_pause():
+    leader = holding(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
+    leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
+    hello = Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, config_of(A, B, term=129))
+    assert of(leader.feed(PeerRefused(C, "", hello)) + leader.wait(100), Start)
+
+
 def test_a_paused_holder_that_boots_asks_a_majority():
     """An operator may have given it up while it was off."""
     member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C)), current=False)

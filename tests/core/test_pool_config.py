@@ -539,3 +539,16 @@ def test_a_leader_that_hears_of_its_removal_from_a_member_of_its_file():
     leader.hear(C, Hello(rules.identity, "1", "its life", Role.LEADER, newer))
     assert leader.role() is Role.PASSIVE
     assert {peer.name for peer in leader.state.peers} == {B, C}
+
+
+def test_a_longer_lease_waits_until_those_that_ack_have_it_on_disk():
+    """C has it and is mute, B acks and its disk is slow: nobody could ack the new lease."""
+    leader = agreed(rules_of(), B, C)
+    leader.wait(500)
+    ack(leader, B)
+    leader.hear(B, ProposesLease(Millis(12_000), "another file"))
+    offered = leader.state.leading.offer.config
+    leader.hear(C, HoldsConfig(offered.id))
+    assert leader.state.record.config != offered
+    leader.hear(B, HoldsConfig(offered.id))
+    assert leader.state.record.config == offered

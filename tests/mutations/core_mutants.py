@@ -647,7 +647,7 @@ MEMBERS = (
     Mutant(
         "a leader goes on although its new voters have promised nothing",
         "core/pool_config.py",
-        "new.is_alone or majority_until(new, leading.acked) >= leading.authority_until\n",
+        "new.is_alone or majority_until(new, acked) >= leading.authority_until\n",
         "True\n",
         "its authority runs out: a change ends the scheduler",
         test(
