@@ -37,6 +37,7 @@ from hadelect.core.events import (
     Reloaded,
     ReplicationSaid,
     Restart,
+    Retry,
     Shutdown,
     SupervisorReady,
     Tick,
@@ -63,7 +64,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.text import difference, happening, line, promise_in_words, unfenced, words
+from hadelect.core.text import asked, difference, happening, line, promise_in_words, unfenced, words
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,
@@ -231,3 +232,7 @@ def test_what_weakens_it_is_said_beside_it() -> None:
 def test_every_event_has_words() -> None:
     """What a member was told, as `replay --verbose` shows it."""
     assert [happening(event) for event, _ in EVENTS] == [words for _, words in EVENTS]
+
+
+def test_retry_has_its_word() -> None:
+    assert asked(Retry(1, "it is repaired")) == "retry"

@@ -14,7 +14,7 @@ from hadelect.replication import words
 from hadelect.replication.download import parsed
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.pieces import take_entry, take_pieces, take_ref
-from hadelect.runtime.net.wire import Wire
+from hadelect.runtime.wire import Wire
 from hadelect.supervisor import notice
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
