@@ -180,6 +180,10 @@ def test_a_longer_lease_is_acked_once_the_agreed_configuration_is_on_disk() -> N
     member = offered()
     member.feed(Persisted(member.state.record.serial))
     assert at_once(member, longer) == at_once(member, longer) == [12_000]
+    member = offered()
+    member.feed(Persisted(member.state.record.serial))
+    member.hear(A, OffersConfig(replace(new, number=3, before=None)))  # Its write is under way.
+    assert at_once(member, longer) == [12_000]
 
 
 def test_the_agreed_lease_is_owed_after_two_crashes_and_a_shorter_one() -> None:

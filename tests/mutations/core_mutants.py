@@ -106,8 +106,8 @@ PROMISES = (
     Mutant(
         "a longer lease is not written down",
         "core/lease.py",
-        "    if written and longest == record.longest_lease_ms and not record.forgetful:\n",
-        "    if written:\n",
+        "    longest = longest_owed(state, alive.lease_ms)\n",
+        "    longest = state.record.longest_lease_ms or alive.lease_ms\n",
         "after a crash it is silent for too short a time",
         test("core/test_voter.py::test_a_longer_lease_is_written_before_it_is_promised"),
     ),
@@ -289,11 +289,11 @@ AUTHORITY = (
         test("core/test_reload.py"),
     ),
     Mutant(
-        "a start forgets that the agreed lease may be owed",
-        "core/member.py",
-        "longest_lease_ms=max(record.longest_lease_ms, rules.lease_ms))",
-        "clean=False)",
-        "after a shorter lease and a second crash it votes too early",
+        "the second write of a change hides the lease of the first",
+        "core/pool_config.py",
+        "config=config, longest_lease_ms=owed)",
+        "config=config)",
+        "acks wait for a slow disk: a reload ends the controllee (promise 2)",
         test("core/test_reload.py"),
     ),
     Mutant(
