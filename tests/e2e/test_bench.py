@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from tests.bench.blows import Blow, Trial
-from tests.bench.contest import play
+from tests.bench.contest import play, systems
 from tests.bench.pace import Pace
 
 
 def played(room: Path, name: str, blow: Blow) -> Trial:
     Pace(room).line_up([name])
-    score = play(name, {blow: 1}, room)
+    score = play(name, systems()[name], {blow: 1}, room, deadline=float("inf"))
     assert score.failed == ()
     (trial,) = score.trials
     return trial
