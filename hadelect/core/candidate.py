@@ -12,7 +12,7 @@
 from typing import assert_never
 
 from hadelect.core import commands
-from hadelect.core.effects import Persist, Send, SendDatagram
+from hadelect.core.effects import SendDatagram
 from hadelect.core.events import Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.leader import become_leader
@@ -37,7 +37,7 @@ from hadelect.core.queries import (
     standing_of,
 )
 from hadelect.core.roles import change_role, to_passive, wait_again
-from hadelect.core.state import LONG_AGO, Candidacy, Decision, Phase, State
+from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State
 from hadelect.core.vocabulary import (
     LOCK,
     NO_CONFIG,
@@ -54,40 +54,47 @@ from hadelect.core.vocabulary import (
 # --- When to become a candidate ---
 
 
-def schedule(rules: Rules, state: State, candidacy: Candidacy, delay_ms: int = 0) -> State:
+def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0) -> None:
     """Plan to stand after `delay_ms`, and `stagger_ms` later for each surviving senior."""
     over = candidacy.silent or candidacy.proof
     gone = over.leader if over else None
     wait = delay_ms + seniors_ahead(rules, state, gone, state.now) * rules.stagger_ms
-    return replace(state, wanted=candidacy, stand_at=Millis(state.now + wait))
+    state.wanted, state.stand_at = candidacy, Millis(state.now + wait)
 
 
-def on_leader_timeout(rules: Rules, state: State) -> State:
+def on_leader_timeout(rules: Rules, state: Draft) -> None:
     """No leader is heard any more, or none ever was: plan to stand."""
     if state.leader is None:
-        return schedule(
-            rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, "no leader is known")
-        )
+        schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, "no leader is known"))
+        return
     silent = Leadership(state.term, state.leader)
     if state.heard_at == LONG_AGO:
         because = f"no more word of {state.leader}, which only others heard"
     else:
         because = f"no Alive from {state.leader} for {(state.now - state.heard_at) / 1000:.1f} s"
-    return schedule(rules, state, Candidacy(Phase.PROBE, Cause.SILENCE, because, silent))
+    schedule(rules, state, Candidacy(Phase.PROBE, Cause.SILENCE, because, silent))
 
 
-def start_candidacy(rules: Rules, state: State) -> Decision:
+def start_candidacy(rules: Rules, state: Draft) -> None:
     """Our turn has come: become a candidate. If something prevents that, check again later."""
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
     if obstacle(rules, state, state.now) or (cold and senior_wakes(rules, state, state.now)):
-        return Decision(replace(state, stand_at=next_look(rules, state)))
-    begun = replace(wanted, since=state.now)
-    state = replace(state, wanted=None, stand_at=None, candidacy=begun)
-    why = (wanted.cause, wanted.because)
-    entered = change_role(rules, state, Role.ELECTION, why)
-    return entered.then(lambda s: begin_phase(rules, s, begun))
+        state.stand_at = next_look(rules, state)
+        return
+    state.wanted = state.stand_at = None
+    state.candidacy = replace(wanted, since=state.now)
+    change_role(rules, state, Role.ELECTION, wanted.cause, wanted.because)
+    match wanted.phase:
+        case Phase.PROBE:
+            probe_leader(rules, state)
+        case Phase.PREVOTE | Phase.FENCE:
+            send_prevotes(rules, state)
+        case Phase.VOTE:
+            start_vote(rules, state)
+        case _:
+            assert_never(wanted.phase)
 
 
 def next_look(rules: Rules, state: State) -> Millis:
@@ -100,76 +107,64 @@ def next_look(rules: Rules, state: State) -> Millis:
     return min(instants)
 
 
-def start_vote_at_once(rules: Rules, state: State, cause: Cause, because: str) -> Decision:
-    wanted = Candidacy(Phase.PREVOTE, cause, because)
-    return start_candidacy(rules, replace(state, wanted=wanted, stand_at=state.now))
-
-
-def begin_phase(rules: Rules, state: State, candidacy: Candidacy) -> Decision:
-    match candidacy.phase:
-        case Phase.PROBE:
-            return probe_leader(rules, state)
-        case Phase.PREVOTE | Phase.FENCE:
-            return send_prevotes(rules, state)
-        case Phase.VOTE:
-            return start_vote(rules, state)
-    assert_never(candidacy.phase)
+def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
+    state.wanted = Candidacy(Phase.PREVOTE, cause, because)
+    start_candidacy(rules, state)
 
 
 # --- The phases: probe, pre-vote, vote ---
 
 
-def probe_leader(rules: Rules, state: State) -> Decision:
+def probe_leader(rules: Rules, state: Draft) -> None:
     """Ask the silent leader once more. After the last unanswered probe, ask all."""
     candidacy = state.candidacy
     assert candidacy is not None
     assert candidacy.silent is not None
     if candidacy.probes >= rules.probe_count:
-        return send_prevotes(rules, state)
-    asked = replace(candidacy, probes=candidacy.probes + 1)
-    datagram = Probe(candidacy.silent.term, state.now)
-    return Decision(
-        replace(state, candidacy=asked), (SendDatagram(candidacy.silent.leader, datagram),)
-    )
+        send_prevotes(rules, state)
+        return
+    state.candidacy = replace(candidacy, probes=candidacy.probes + 1)
+    state.do(SendDatagram(candidacy.silent.leader, Probe(candidacy.silent.term, state.now)))
 
 
-def on_probe_reply(rules: Rules, state: State, sender: Name, reply: ProbeReply) -> Decision:
+def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) -> None:
     """The silent leader answers. If it still leads, wait for it again; if not, ask all."""
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.PROBE or candidacy.silent is None:
-        return Decision(state)
+        return
     if candidacy.silent.leader != sender or not candidacy.since <= reply.sent_at <= state.now:
-        return Decision(state)  # Not from that leader, or not an answer to our probes.
+        return  # Not from that leader, or not an answer to our probes.
     if reply.leads != candidacy.silent.term:
-        return send_prevotes(rules, state)
-    heard = replace(state, heard_at=state.now, stalled_ms=Millis(0))
-    patient = wait_again(heard, Millis(state.now + rules.lease_ms))
-    return to_passive(rules, patient, (Cause.FOLLOWS, f"{sender} answers a probe: it is alive"))
+        send_prevotes(rules, state)
+        return
+    state.heard_at, state.stalled_ms = state.now, Millis(0)
+    wait_again(state, Millis(state.now + rules.lease_ms))
+    to_passive(rules, state, Cause.FOLLOWS, f"{sender} answers a probe: it is alive")
 
 
-def send_prevotes(rules: Rules, state: State) -> Decision:
+def send_prevotes(rules: Rules, state: Draft) -> None:
     """Ask all peers whether they would vote for us."""
     candidacy = state.candidacy
     assert candidacy is not None
-    asking = replace(
+    standing = standing_of(rules, state, state.now)
+    state.send(rules.peers, PreVote(state.now, candidacy.silent, candidacy.proof, standing))
+    state.candidacy = replace(
         candidacy, phase=Phase.PREVOTE, since=state.now, grants=(rules.me,), refusals=()
     )
-    standing = standing_of(rules, state, state.now)
-    question = PreVote(state.now, candidacy.silent, candidacy.proof, standing)
-    sends = tuple(Send(peer, question) for peer in rules.peers)
-    asked = Decision(replace(state, candidacy=asking), sends)
-    return asked.then(lambda s: count(rules, s, over=False))
+    count(rules, state, over=False)
 
 
-def start_vote(rules: Rules, state: State) -> Decision:
+def start_vote(rules: Rules, state: Draft) -> None:
     """Claim a term: our own vote goes to disk while the requests travel."""
     candidacy = state.candidacy
     assert candidacy is not None
     if because := obstacle(rules, state, state.now):
-        passive = to_passive(rules, state, (Cause.LOST_ELECTION, because))
-        return Decision(schedule(rules, passive.state, candidacy, rules.round_ms), passive.effects)
+        to_passive(rules, state, Cause.LOST_ELECTION, because)
+        schedule(rules, state, candidacy, rules.round_ms)
+        return
     if silent := commands.leader_to_fence(rules, state):
-        return commands.fence_first(rules, state, candidacy, silent)
+        commands.fence_first(rules, state, candidacy, silent)
+        return
     term = next_own_term(rules, state, state.now)
     record = replace(
         state.record,
@@ -180,25 +175,20 @@ def start_vote(rules: Rules, state: State) -> Decision:
         promised_hash=state.secret_hash,
         forgetful=False,
     )
-    state = replace(state, promise=None, forgetful=False).with_record(record)
-    serial = state.record.serial
-    standing = replace(candidacy, phase=Phase.VOTE, term=term, serial=serial, claimed_at=state.now)
-    state = replace(state, promise_serial=serial)
-    return Decision(state, (Persist(state.record),)).then(
-        lambda s: send_vote_requests(rules, s, standing)
-    )
+    state.promise, state.forgetful = None, False
+    serial = state.promise_serial = state.persist(record)
+    claim = replace(candidacy, phase=Phase.VOTE, term=term, serial=serial, claimed_at=state.now)
+    send_vote_requests(rules, state, claim)
 
 
-def send_vote_requests(rules: Rules, state: State, candidacy: Candidacy) -> Decision:
+def send_vote_requests(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     """Ask all for a vote; ask again, with a new send time, while a slow disk delays a vote."""
     durable = state.durable >= candidacy.serial
     granted = (rules.me,) if durable else ()
-    asking = replace(
+    state.candidacy = replace(
         candidacy, since=state.now, lease_ms=rules.lease_ms, grants=granted, refusals=(), insisted=0
     )
-    word = vote_request(state, asking)
-    sends = tuple(Send(peer, word) for peer in rules.peers)
-    return Decision(replace(state, candidacy=asking), sends)
+    state.send(rules.peers, vote_request(state, state.candidacy))
 
 
 def vote_request(state: State, candidacy: Candidacy) -> VoteRequest:
@@ -214,30 +204,34 @@ def vote_request(state: State, candidacy: Candidacy) -> VoteRequest:
     )
 
 
-def resend_to_refusers(state: State, candidacy: Candidacy) -> Decision:
+def resend_to_refusers(state: Draft, candidacy: Candidacy) -> None:
     """Ask those again that voted for another candidate: a junior one has given way by now. The
     first repeat comes after 20 ms, each later one after twice the time.
     """
-    word = vote_request(state, candidacy)
-    sends = tuple(Send(peer, word) for peer in bound_to_others(candidacy))
-    insisted = replace(candidacy, insisted=candidacy.insisted + 1)
-    return Decision(replace(state, candidacy=insisted), sends)
+    state.candidacy = replace(candidacy, insisted=candidacy.insisted + 1)
+    state.send(bound_to_others(candidacy), vote_request(state, candidacy))
 
 
 # --- Counting the answers ---
 
 
-def on_prevote_reply(rules: Rules, state: State, sender: Name, reply: PreVoteReply) -> Decision:
+def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
     candidacy = state.candidacy
-    if candidacy is None or (candidacy.phase, candidacy.since) != (Phase.PREVOTE, reply.round):
-        return Decision(on_slow_answer(rules, state, reply.round))
+    if candidacy is None or candidacy.phase is not Phase.PREVOTE:
+        return
     said = Leadership(reply.standing.term, reply.standing.leader or sender)
-    if reply.refusal is VoteDenial.LEADER_ALIVE and said not in state.released:
-        return on_leader_elsewhere(rules, state, sender, reply)
-    return tally(rules, state, sender, reply.refusal)
+    if candidacy.since != reply.round:
+        # A late answer to an earlier question: rounds must not be shorter than its way.
+        trip = Millis(state.now - reply.round)
+        if candidacy.trip_ms < trip <= rules.lease_ms // 2:
+            state.candidacy = replace(candidacy, trip_ms=trip)
+    elif reply.refusal is VoteDenial.LEADER_ALIVE and said not in state.released:
+        on_leader_elsewhere(rules, state, sender, reply)
+    else:
+        tally(rules, state, sender, reply.refusal)
 
 
-def on_leader_elsewhere(rules: Rules, state: State, sender: Name, reply: PreVoteReply) -> Decision:
+def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
     """A peer hears a leader that we do not hear: wait for it as long as the peer would. If the peer
     last heard it a lease ago, wait for a round, but do not report that leader. Otherwise members
     that each hear some of the others would keep a dead leader alive for ever.
@@ -249,131 +243,123 @@ def on_leader_elsewhere(rules: Rules, state: State, sender: Name, reply: PreVote
     lease_ms = promise_length(standing.longest_lease_ms) if sender == LOCK else rules.lease_ms
     until = lease_ms - standing.leader_heard_ms
     word = "leads" if standing.leader == sender else f"hears {leader or 'a leader'}"
-    why = (Cause.FOLLOWS, f"{sender} {word} (term {standing.term})")
+    because = f"{sender} {word} (term {standing.term})"
     if until <= 0:
-        return retry_later(rules, state, why)
-    believed = replace(
-        state,
-        leader=leader,
-        term=standing.term if leader else state.term,
-        heard_at=state.heard_at if state.leader == leader else LONG_AGO,
-        told_at=Millis(state.now - standing.leader_heard_ms - rules.stall_ms),
-        stalled_ms=Millis(0),
-    )
-    return to_passive(rules, wait_again(believed, Millis(state.now + until)), why)
+        retry_later(rules, state, Cause.FOLLOWS, because)
+        return
+    if state.leader != leader:
+        state.heard_at = LONG_AGO
+    state.leader, state.term = leader, standing.term if leader else state.term
+    state.told_at = Millis(state.now - standing.leader_heard_ms - rules.stall_ms)
+    state.stalled_ms = Millis(0)
+    wait_again(state, Millis(state.now + until))
+    to_passive(rules, state, Cause.FOLLOWS, because)
 
 
-def retry_later(rules: Rules, state: State, why: tuple[Cause, str]) -> Decision:
+def retry_later(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
     """Step back for a round, then ask all again."""
     candidacy = state.candidacy
     assert candidacy is not None
+    to_passive(rules, state, cause, because)
     retry = replace(candidacy, phase=Phase.PREVOTE, grants=(), refusals=())
-    passive = to_passive(rules, state, why)
-    planned = schedule(rules, passive.state, retry, rules.round_ms)
+    schedule(rules, state, retry, rules.round_ms)
     # Another candidate, perhaps one that we do not hear: let all seniors go first, heard or not.
     if bound_to_others(candidacy):
         wait = rules.round_ms + rules.position(rules.me) * rules.stagger_ms
-        planned = replace(planned, stand_at=Millis(state.now + wait))
-    return Decision(planned, passive.effects)
+        state.stand_at = Millis(state.now + wait)
 
 
-def on_vote(rules: Rules, state: State, sender: Name, vote: Vote) -> Decision:
+def on_vote(rules: Rules, state: Draft, sender: Name, vote: Vote) -> None:
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE:
-        return Decision(state)
-    if (vote.term, vote.sent_at) != (candidacy.term, candidacy.since):
-        return Decision(state)
-    return tally(rules, state, sender, None)
+        return
+    if (vote.term, vote.sent_at) == (candidacy.term, candidacy.since):
+        tally(rules, state, sender, None)
 
 
-def on_refused(rules: Rules, state: State, sender: Name, refused: Refused) -> Decision:
+def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> None:
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or refused.term != candidacy.term:
-        return Decision(state)
+        return
     if refused.refusal is VoteDenial.OLD_TERM and credible(state, refused.standing.known_term):
-        return start_vote(rules, state)  # Its PeerState has told us a higher term.
-    return tally(rules, state, sender, refused.refusal)
+        start_vote(rules, state)  # Its PeerState has told us a higher term.
+    else:
+        tally(rules, state, sender, refused.refusal)
 
 
-def on_own_vote_durable(rules: Rules, state: State, written: Persisted) -> Decision:
+def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or written.serial < candidacy.serial:
-        return Decision(state)
-    if rules.me in candidacy.grants:
-        return Decision(state)
-    return tally(rules, state, rules.me, None)
+        return
+    if rules.me not in candidacy.grants:
+        tally(rules, state, rules.me, None)
 
 
-def tally(rules: Rules, state: State, sender: Name, refusal: VoteDenial | None) -> Decision:
+def tally(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
     candidacy = state.candidacy
     assert candidacy is not None
     if refusal is None:
-        counted = candidacy.with_grant(sender)
+        state.candidacy = candidacy.with_grant(sender)
     else:
-        counted = candidacy.with_refusal(sender, refusal)
-    return count(rules, replace(state, candidacy=counted), over=False)
+        state.candidacy = candidacy.with_refusal(sender, refusal)
+    count(rules, state, over=False)
 
 
-def count(rules: Rules, state: State, *, over: bool) -> Decision:
+def count(rules: Rules, state: Draft, *, over: bool) -> None:
     """Enough grants: go on. No chance, or the round is over: give up. Otherwise wait."""
     candidacy = state.candidacy
     assert candidacy is not None
     if has_quorum(rules, state, candidacy, over=over):
-        if candidacy.phase is Phase.VOTE:
-            return on_quorum(rules, state, candidacy)
-        return start_vote(rules, state)
-    if refused_by_too_many(rules, candidacy, over=over):
-        return give_up(rules, state, candidacy)
-    if not over:
-        return Decision(state)
-    voting = candidacy.phase is Phase.VOTE
-    # Our own disk may take a lease; the others' may take three, as long as nobody refuses.
-    longest = rules.lease_ms if rules.me not in candidacy.grants else 3 * rules.lease_ms
-    waits = state.now - candidacy.claimed_at < longest
-    if voting and waits and reaches_enough_voters(rules, state, candidacy):
-        return send_vote_requests(rules, state, candidacy)
-    return give_up(rules, state, candidacy)
+        on_quorum(rules, state, candidacy)
+    elif refused_by_too_many(rules, candidacy, over=over):
+        give_up(rules, state, candidacy)
+    elif over and waits_for_disks(rules, state, candidacy):
+        send_vote_requests(rules, state, candidacy)
+    elif over:
+        give_up(rules, state, candidacy)
 
 
-def count_without(rules: Rules, state: State) -> Decision:
+def count_without(rules: Rules, state: Draft) -> None:
     """A peer left on purpose: do not wait for its answer."""
-    candidacy = state.candidacy
-    if candidacy is None or candidacy.phase in (Phase.PROBE, Phase.FENCE):
-        return Decision(state)
-    return count(rules, state, over=False)
+    if state.candidacy and state.candidacy.phase in (Phase.PREVOTE, Phase.VOTE):
+        count(rules, state, over=False)
 
 
-def give_up(rules: Rules, state: State, candidacy: Candidacy) -> Decision:
+def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     """Too few grants. A pre-vote bound nobody: ask again. After a vote, free the voters first."""
     if candidacy.phase is Phase.PREVOTE and not obstacle(rules, state, state.now):
-        return send_prevotes(rules, state)
+        send_prevotes(rules, state)
+        return
     refused = ", ".join(f"{name} {refusal.value}" for name, refusal in candidacy.refusals)
     needed = rules.majority if rules.counts_votes else "all it reaches"
     counted = (rules.me, *rules.others) if not rules.counts_votes else rules.electorates[0]
     grants = len([name for name in candidacy.grants if name in counted])
     because = f"{grants} grants, needs {needed}" + (f"; {refused}" if refused else "")
-    return retry_later(rules, state, (Cause.LOST_ELECTION, because))
+    retry_later(rules, state, Cause.LOST_ELECTION, because)
 
 
-def on_quorum(rules: Rules, state: State, candidacy: Candidacy) -> Decision:
+def on_quorum(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     # Voters promised the lease that we asked for; a reload may have changed ours since.
     authority_until = Millis(candidacy.since + candidacy.lease_ms)
-    if authority_until - claimed_margin(rules, candidacy.lease_ms) <= state.now:
-        return give_up(rules, state, candidacy)  # The votes came too late to be of use.
-    return become_leader(rules, state, candidacy)
+    if candidacy.phase is not Phase.VOTE:
+        start_vote(rules, state)
+    elif authority_until - claimed_margin(rules, candidacy.lease_ms) <= state.now:
+        give_up(rules, state, candidacy)  # The votes came too late to be of use.
+    else:
+        become_leader(rules, state, candidacy)
 
 
-def tick_election(rules: Rules, state: State) -> Decision:
+def tick_election(rules: Rules, state: Draft) -> None:
     candidacy = state.candidacy
     assert candidacy is not None
+    if state.now < next_instant(rules, candidacy):
+        return
     if candidacy.phase is Phase.PROBE:
-        due = candidacy.since + candidacy.probes * rules.probe_gap_ms
-        return probe_leader(rules, state) if state.now >= due else Decision(state)
-    if candidacy.phase is Phase.FENCE or state.now < next_instant(rules, candidacy):
-        return Decision(state)
-    if state.now < round_end(rules, candidacy):
-        return resend_to_refusers(state, candidacy)
-    return count(rules, state, over=True)
+        probe_leader(rules, state)
+    elif state.now < round_end(rules, candidacy):
+        resend_to_refusers(state, candidacy)
+    else:
+        count(rules, state, over=True)
 
 
 # --- What the answers mean: won, lost, or wait ---
@@ -430,6 +416,13 @@ def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bo
     return any(refusal not in NOT_VOTING for _, refusal in refusals)
 
 
+def waits_for_disks(rules: Rules, state: State, candidacy: Candidacy) -> bool:
+    """Our own disk may take a lease; the others' may take three, as long as nobody refuses."""
+    longest = rules.lease_ms if rules.me not in candidacy.grants else 3 * rules.lease_ms
+    waits = candidacy.phase is Phase.VOTE and state.now - candidacy.claimed_at < longest
+    return waits and reaches_enough_voters(rules, state, candidacy)
+
+
 def reaches_enough_voters(rules: Rules, state: State, candidacy: Candidacy) -> bool:
     """Whether the votes of all that it still hears and that have not refused would be enough."""
     if not rules.counts_votes:
@@ -444,7 +437,11 @@ def bound_to_others(candidacy: Candidacy) -> tuple[Name, ...]:
 
 
 def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
-    """When to wake up: at the end of the round, or earlier to ask refusers again."""
+    """When to wake up: for the next probe, at the end of the round, or to ask refusers again."""
+    if candidacy.phase is Phase.PROBE:
+        return Millis(candidacy.since + candidacy.probes * rules.probe_gap_ms)
+    if candidacy.phase is Phase.FENCE:
+        return NEVER
     ends = round_end(rules, candidacy)
     if candidacy.phase is not Phase.VOTE or not bound_to_others(candidacy):
         return ends
@@ -463,13 +460,3 @@ def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
     elif candidacy.phase is Phase.PREVOTE and refusals and refusals <= NOT_VOTING:
         wait = rules.stagger_ms
     return Millis(candidacy.since + max(wait, candidacy.trip_ms + OVERTAKEN_MS))
-
-
-def on_slow_answer(rules: Rules, state: State, asked_at: Millis) -> State:
-    """A late answer to an earlier question: rounds must not be shorter than its way."""
-    candidacy, trip = state.candidacy, state.now - asked_at
-    if candidacy is None or candidacy.phase is not Phase.PREVOTE:
-        return state
-    if not candidacy.trip_ms < trip <= rules.lease_ms // 2:
-        return state
-    return replace(state, candidacy=replace(candidacy, trip_ms=Millis(trip)))

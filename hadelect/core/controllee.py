@@ -12,10 +12,9 @@
 
 from typing import assert_never
 
-from hadelect.core import candidate, commands, replica_gate, resign
+from hadelect.core import candidate, commands, replica_gate
 from hadelect.core.candidate import give_up
-from hadelect.core.commands import start as start_controllee
-from hadelect.core.effects import Answer, Effect, Emit, End, Persist, Run, Send, Stop
+from hadelect.core.effects import Cancel, End, Run, Stop
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -24,28 +23,18 @@ from hadelect.core.events import (
     PersistFailed,
     ReadinessChanged,
     ReplicaChanged,
-    ReplicationSaid,
     Restart,
     Retry,
     SupervisorReady,
 )
 from hadelect.core.frozen import replace
 from hadelect.core.leader import say_alive
-from hadelect.core.lease import with_release
+from hadelect.core.lease import release
 from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries import is_idle, unfit_because
 from hadelect.core.resign import begin_resign, continue_resign, on_tree_dead
 from hadelect.core.roles import change_role, to_passive
-from hadelect.core.state import (
-    Candidacy,
-    Decision,
-    Fitness,
-    Gate,
-    LeaderState,
-    Phase,
-    ResignState,
-    State,
-)
+from hadelect.core.state import Candidacy, Check, Draft, Gate, Phase, ResignState, State
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     Cause,
@@ -53,7 +42,6 @@ from hadelect.core.vocabulary import (
     ControlleeState,
     Leadership,
     Millis,
-    Name,
     Outcome,
     Role,
     Rules,
@@ -67,55 +55,49 @@ RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 STORE_RETRY_MS = 1_000
 
 
-def on_supervisor_ready(rules: Rules, state: State, ready: SupervisorReady) -> Decision:
-    fitness = replace(state.fitness, leftover="")
-    state = replace(state, secret_hash=ready.secret_hash, fitness=fitness, report_due=state.now)
-    if state.role is not Role.PRE:
-        return Decision(state)
-    why = (Cause.BOOT, "ready: nothing of an earlier life runs")
-    passive = change_role(rules, state, Role.PASSIVE, why)
-    # The previous run may have ended without HAD_POST_STOP.
-    return passive.then(lambda s: commands.ask(rules, s, CommandKind.POST_STOP, Cause.BOOT))
+def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
+    state.secret_hash, state.report_due = ready.secret_hash, state.now
+    state.fitness = replace(state.fitness, leftover="")
+    if state.role is Role.PRE:
+        because = "ready: nothing of an earlier life runs"
+        change_role(rules, state, Role.PASSIVE, Cause.BOOT, because)
+        # The previous run may have ended without HAD_POST_STOP.
+        commands.ask(rules, state, CommandKind.POST_STOP, Cause.BOOT)
 
 
-def on_leftover(rules: Rules, state: State, stuck: OrphanStillRunning) -> Decision:
+def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
     because = f"stop_failed: {stuck.because}"
     if state.fitness.leftover == because:
-        return Decision(state)
-    state = replace(state, fitness=replace(state.fitness, leftover=because))
-    warned = Decision(state, (Emit(state.role, state.term, because, warning=True),))
+        return
+    state.fitness = replace(state.fitness, leftover=because)
+    state.tell(because, warning=True)
     if waits_to_start(state) and not state.leaving and not rules.holds:
         why = f"{rules.identity.controllee} cannot be started here again: {stuck.because}"
-        gone = ResignState(replica_gate.successor(rules, state), Cause.UNFIT, why)
-        return warned.then(lambda s: begin_resign(rules, s, gone))
-    if state.role is not Role.ELECTION:
-        return warned
-    return warned.then(lambda s: to_passive(rules, s, (Cause.UNFIT, because)))
+        successor = replica_gate.successor(rules, state)
+        begin_resign(rules, state, ResignState(successor, Cause.UNFIT, why))
+    elif state.role is Role.ELECTION:
+        to_passive(rules, state, Cause.UNFIT, because)
 
 
-def on_foreign(rules: Rules, state: State, seen: ForeignControllee) -> Decision:
+def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
     """While somebody else's scheduler runs here this member does not lead, or two would run. A
     leader keeps its place.
     """
     if state.fitness.foreign == seen.because:
-        return Decision(state)
-    fitness = replace(state.fitness, foreign=seen.because)
-    state = replace(state, fitness=fitness, report_due=state.now)
+        return
+    state.fitness, state.report_due = replace(state.fitness, foreign=seen.because), state.now
     because = seen.because or "the scheduler that hadelect did not start has ended"
-    told = Decision(state, (Emit(state.role, state.term, because, warning=bool(seen.because)),))
-    if state.role is not Role.ELECTION or not seen.because:
-        return told
-    return told.then(lambda s: to_passive(rules, s, (Cause.UNFIT, because)))
+    state.tell(because, warning=bool(seen.because))
+    if state.role is Role.ELECTION and seen.because:
+        to_passive(rules, state, Cause.UNFIT, because)
 
 
-def on_readiness(state: State, asked: ReadinessChanged) -> Decision:
+def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
     """Whether the controllee would be of use here decides only who stands first."""
     if state.fitness.unready == asked.because:
-        return Decision(state)
-    fitness = replace(state.fitness, unready=asked.because)
-    state = replace(state, fitness=fitness, report_due=state.now)
-    words = f"not ready yet: {asked.because}" if asked.because else "ready to take over"
-    return Decision(state, (Emit(state.role, state.term, words),))
+        return
+    state.fitness, state.report_due = replace(state.fitness, unready=asked.because), state.now
+    state.tell(f"not ready yet: {asked.because}" if asked.because else "ready to take over")
 
 
 def waits_to_start(state: State) -> bool:
@@ -124,19 +106,20 @@ def waits_to_start(state: State) -> bool:
     return state.leading is not None and (state.restart_at is not None or starts)
 
 
-def on_controllee(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
+def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     match event.state:
         case ControlleeState.RUNNING:
-            return runs(rules, state, event)
+            runs(rules, state, event)
         case ControlleeState.STOPPED if event.asked:
-            return verified_dead(rules, state, event)
+            verified_dead(rules, state, event)
         case ControlleeState.STOPPED:
-            return ended_by_itself(rules, state, event)
+            ended_by_itself(rules, state, event)
         case ControlleeState.STOP_FAILED:
-            return cannot_be_killed(rules, state, event)
+            cannot_be_killed(rules, state, event)
         case ControlleeState.STARTING | ControlleeState.STOPPING:
-            return Decision(state)
-    assert_never(event.state)
+            pass
+        case _:
+            assert_never(event.state)
 
 
 def is_ours(rules: Rules, state: State, term: Term) -> bool:
@@ -151,139 +134,115 @@ def is_ours(rules: Rules, state: State, term: Term) -> bool:
     return term == state.term or same_secret
 
 
-def runs(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
-    if not is_ours(rules, state, event.term) or state.leaving:
-        return Decision(state)
-    name, started = rules.identity.controllee, started_by(rules, state)
+def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    leading, name = state.leading, rules.identity.controllee
+    if leading is None or state.leaving or not is_ours(rules, state, event.term):
+        return
     first = state.controllee.state is not ControlleeState.RUNNING
-    state = commands.begun(rules, state)
-    controllee = replace(
+    if first and not rules.paused:
+        commands.start_probing(rules, state)
+    state.controllee = replace(
         state.controllee, name=name, state=event.state, pid=event.pid, since=event.since
     )
-    words = f"{name} runs, pid {event.pid}" if event.pid else f"{name} runs"
-    told = Emit(state.role, state.term, words)
-    leading = state.leading and replace(state.leading, lacked=False, restarting=False)
-    running = Decision(replace(state, controllee=controllee, leading=leading), (told,))
-    # Tell all peers now, not a heartbeat later.
-    said = running.then(lambda s: say_alive(rules, s))
-    if not first:
-        return said
-    return said.then(lambda s: commands.ask(rules, s, CommandKind.POST_START, *started))
+    state.leading = replace(leading, lacked=False, restarting=False)
+    state.tell(f"{name} runs, pid {event.pid}" if event.pid else f"{name} runs")
+    say_alive(rules, state)  # Tell all peers now, not a heartbeat later.
+    if first:
+        restarted = state.exits or leading.restarting
+        cause, old = (Cause.RESTART, rules.me) if restarted else (leading.cause, leading.old)
+        commands.ask(rules, state, CommandKind.POST_START, cause, (old, rules.me))
 
 
-def started_by(rules: Rules, state: State) -> tuple[Cause, tuple[Name | None, Name | None]]:
-    """Why the controllee was started, and whose place this took: after an election or a restart."""
-    leading = state.leading
-    assert leading is not None
-    if state.exits or leading.restarting:
-        return Cause.RESTART, (rules.me, rules.me)
-    return leading.cause, (leading.old, rules.me)
-
-
-def verified_dead(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
+def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     """The process tree is dead, and this leadership can never start another."""
-    stopped = Controllee(name=rules.identity.controllee, restarts=state.controllee.restarts)
-    ours = is_ours(rules, state, event.term)
-    if state.leading and not ours:
-        return Decision(state)
-    state = replace(state, controllee=stopped, secret_hash=event.next_secret_hash)
-    state, unchecked = commands.stop_probing(state)
-    if state.leading is None:
-        told = broadcast_death_proof(rules, state, event)
+    if state.leading and not is_ours(rules, state, event.term):
+        return
+    mark_stopped(rules, state)
+    state.secret_hash = event.next_secret_hash
+    probe, state.check = state.check.id, Check()
+    if state.leading:
+        on_tree_dead(rules, state, event)
+    else:
+        broadcast_death_proof(rules, state, event)
         new = state.leader if state.leader != rules.me else None
-        undone = told.then(lambda s: commands.undo(rules, s, Cause.LOST_AUTHORITY, new, event.term))
-        return undone.plus(*unchecked)
-    state = replace(state, leading=replace(state.leading, closed=True))
-    if state.leaving is None:
-        successor = replica_gate.successor(rules, state)
-        state = replace(state, leaving=ResignState(successor, Cause.UNFIT, event.because))
-    return on_tree_dead(rules, state, event.secret).plus(*unchecked)
+        commands.undo(rules, state, Cause.LOST_AUTHORITY, new, event.term)
+    if probe:  # Last: the next leader waits for what comes before.
+        state.do(Cancel(probe))
 
 
-def broadcast_death_proof(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
+def mark_stopped(rules: Rules, state: Draft) -> None:
+    state.controllee = Controllee(rules.identity.controllee, restarts=state.controllee.restarts)
+
+
+def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     """We do not lead any more, but our voters may still be bound: free them."""
     if not event.secret:
-        return Decision(state)
+        return
     proof = DeathProof(event.term, rules.me, event.secret)
-    word = Resign(proof, None, event.because or "its controllee is verified dead")
-    return Decision(with_release(state, proof), tuple(Send(peer, word) for peer in rules.peers))
+    release(state, proof)
+    state.send(rules.peers, Resign(proof, None, event.because or "its controllee is verified dead"))
 
 
-def ended_by_itself(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
+def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     leading = state.leading
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
-        return Decision(state)
+        return
     because = f"{state.check.hung}; {event.because}" if state.check.hung else event.because
     planned = ends_for_restart(state)
     words = f"{rules.identity.controllee} ended{' for its restart' if planned else ''}: {because}"
-    told = Emit(state.role, state.term, words, warning=not planned)
-    state, unchecked = commands.stop_probing(state)
-    ended = Decision(state, (told, *unchecked))
+    state.tell(words, warning=not planned)
+    commands.stop_probing(state)
     if event.exec_failed:
-        return ended.then(lambda s: resign_unfit(rules, s, because))
-    undone = ended.then(lambda s: commands.undo(rules, s, Cause.RESTART))
+        resign_unfit(rules, state, because)
+        return
+    commands.undo(rules, state, Cause.RESTART)
+    mark_stopped(rules, state)
     if planned:
-        stopped = Controllee(rules.identity.controllee, restarts=state.controllee.restarts)
-        return undone.then(lambda s: Decision(replace(s, controllee=stopped, restart_at=s.now)))
-    if rules.paused and state.now < leading.deadline:
-        return undone.then(lambda s: wait_for_resume(rules, s))
-    if event.lacks_state and not leading.lacked:
-        return undone.then(lambda s: restart_after_state_loss(rules, s, leading))
-    return undone.then(lambda s: start_again(rules, s, because))
+        state.restart_at = state.now
+    elif rules.paused and state.now < leading.deadline:
+        wait_for_resume(rules, state)
+    elif event.lacks_state and not leading.lacked:
+        # The state was gone: the program is not at fault. The replication daemon must look first.
+        state.replica = state.replica and replace(state.replica, ready=False)
+        state.leading, state.restart_at = replace(leading, lacked=True), state.now
+    elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
+        state.restart_at = Millis(state.now + rules.heartbeat_ms)
+    else:
+        start_again(rules, state, because)
 
 
-def restart_after_state_loss(rules: Rules, state: State, leading: LeaderState) -> Decision:
-    """The state was gone: the program is not at fault. The replication daemon must look first."""
-    mine = state.replica and replace(state.replica, ready=False)
-    stopped = Controllee(rules.identity.controllee, restarts=state.controllee.restarts)
-    leading = replace(leading, lacked=True)
-    return Decision(
-        replace(state, leading=leading, replica=mine, controllee=stopped, restart_at=state.now)
-    )
-
-
-def start_again(rules: Rules, state: State, because: str) -> Decision:
+def start_again(rules: Rules, state: Draft, because: str) -> None:
     """Restart the controllee: the first time at once, then after a pause. Resign at the limit."""
-    leading, name = state.leading, rules.identity.controllee
-    assert leading is not None
-    restarts = state.controllee.restarts
-    if leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
-        at = Millis(state.now + rules.heartbeat_ms)
-        stopped = Controllee(name, restarts=restarts)
-        return Decision(replace(state, controllee=stopped, restart_at=at))
     recent = tuple(at for at in state.exits if state.now - at < rules.restart_window_ms)
-    exits = (*recent, state.now)
-    state = replace(state, controllee=Controllee(name, restarts=restarts), exits=exits)
-    if len(exits) >= rules.restart_limit:
-        times = f"{len(exits)} times" if len(exits) > 1 else "once"
-        because = f"{name} ended {times} within HAD_RESTART_WINDOW: {because}"
-        return resign_unfit(rules, state, because)
-    state = replace(state, controllee=Controllee(name, restarts=restarts + 1))
-    return Decision(replace(state, restart_at=Millis(state.now + pause_before(len(exits)))))
+    state.exits = (*recent, state.now)
+    exits = len(state.exits)
+    if exits >= rules.restart_limit:
+        name, times = rules.identity.controllee, f"{exits} times" if exits > 1 else "once"
+        resign_unfit(rules, state, f"{name} ended {times} within HAD_RESTART_WINDOW: {because}")
+        return
+    state.controllee = replace(state.controllee, restarts=state.controllee.restarts + 1)
+    state.restart_at = Millis(state.now + pause_before(exits))
 
 
-def wait_for_resume(rules: Rules, state: State) -> Decision:
+def wait_for_resume(rules: Rules, state: Draft) -> None:
     """The pool is paused: whoever works on the controllee has ended it."""
     name = rules.identity.controllee
-    stopped = Controllee(name, restarts=state.controllee.restarts)
-    words = f"{name} is not started again while paused; `hadelect restart` starts it"
-    told = Emit(state.role, state.term, words)
-    return Decision(replace(state, controllee=stopped, restart_at=None), (told,))
+    mark_stopped(rules, state)
+    state.restart_at = None
+    state.tell(f"{name} is not started again while paused; `hadelect restart` starts it")
 
 
-def on_hold_changed(rules: Rules, state: State) -> Decision:
+def on_hold_changed(rules: Rules, state: Draft) -> None:
     """A pause has begun or ended. After it, the controllee runs and is probed again."""
     if state.leading is None or state.leaving:
-        return Decision(state)
+        return
     if rules.paused:
-        state, unchecked = commands.stop_probing(state)
-        return Decision(replace(state, restart_at=None), unchecked)
-    if is_idle(state):
-        return Decision(replace(state, restart_at=state.now))
-    running = state.controllee.state is ControlleeState.RUNNING
-    if running and CommandKind.CHECK in rules.errands and state.check.due is None:
-        state = commands.probed(rules, state)
-    return Decision(state)
+        commands.stop_probing(state)
+        state.restart_at = None
+    elif is_idle(state):
+        state.restart_at = state.now
+    elif state.controllee.state is ControlleeState.RUNNING and state.check.due is None:
+        commands.start_probing(rules, state)
 
 
 def pause_before(restart_number: int) -> int:
@@ -297,82 +256,79 @@ def restart_due(state: State) -> Millis | None:
     return None if commands.is_pending(state, CommandKind.POST_STOP) else state.restart_at
 
 
-def restart(rules: Rules, state: State) -> Decision:
+def restart(rules: Rules, state: Draft) -> None:
     """Restart the controllee in the same term when the time has come and authority allows it."""
     leading, due = state.leading, restart_due(state)
     if leading is None or due is None or state.now < due:
-        return Decision(state)
+        return
     if leading.deadline <= state.now:
-        return Decision(replace(state, restart_at=Millis(state.now + rules.heartbeat_ms)))
-    starting = replace(state.controllee, state=ControlleeState.STARTING)
-    state = replace(state, controllee=starting, restart_at=None)
-    return replica_gate.start(rules, state, Cause.RESTART, rules.me)
+        state.restart_at = Millis(state.now + rules.heartbeat_ms)
+        return
+    state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
+    state.restart_at = None
+    replica_gate.start(rules, state, Cause.RESTART, rules.me)
 
 
-def resign_unfit(rules: Rules, state: State, because: str) -> Decision:
+def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     """Resign in favour of a fit member and stay away for the cooldown. If nobody else could lead,
     go on trying: a cooldown would only keep the pool without a controllee.
     """
     if rules.paused:
-        return wait_for_resume(rules, state)
-    successor = replica_gate.successor(rules, state)
-    if successor is None:
-        return try_again(rules, state)
-    state = replace(state, fitness=replace(state.fitness, controllee=because))
-    return resign_with_cooldown(rules, state, ResignState(successor, Cause.UNFIT, because))
+        wait_for_resume(rules, state)
+    elif successor := replica_gate.successor(rules, state):
+        state.fitness = replace(state.fitness, controllee=because)
+        resign_with_cooldown(rules, state, ResignState(successor, Cause.UNFIT, because))
+    else:
+        try_again(rules, state)
 
 
-def try_again(rules: Rules, state: State) -> Decision:
+def try_again(rules: Rules, state: Draft) -> None:
     name = rules.identity.controllee
-    earlier = tuple([at for at in state.exits if at < state.now])
-    exits = (*earlier, state.now)
-    stopped = Controllee(name, restarts=state.controllee.restarts + 1)
-    at = Millis(state.now + pause_before(max(RESTARTS_ALONE, len(exits))))
-    words = f"{name} is tried again here: no other member could lead"
-    told = (Emit(state.role, state.term, words),) if len(exits) <= rules.restart_limit else ()
-    return Decision(replace(state, controllee=stopped, restart_at=at, exits=exits), told)
+    state.exits = (*[at for at in state.exits if at < state.now], state.now)
+    state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
+    state.restart_at = Millis(state.now + pause_before(max(RESTARTS_ALONE, len(state.exits))))
+    if len(state.exits) <= rules.restart_limit:
+        state.tell(f"{name} is tried again here: no other member could lead")
 
 
-def resign_with_cooldown(rules: Rules, state: State, leaving: ResignState) -> Decision:
+def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Resign, and do not stand before the cooldown is over. Relapses double the cooldown."""
     relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
     cooldown = rules.unfit_cooldown_ms * 2 ** min(relapses, RELAPSES_COUNTED)
-    fitness = replace(state.fitness, until=Millis(state.now + cooldown))
-    return begin_resign(rules, replace(state, fitness=fitness, relapses=relapses + 1), leaving)
+    state.fitness = replace(state.fitness, until=Millis(state.now + cooldown))
+    state.relapses = relapses + 1
+    begin_resign(rules, state, leaving)
 
 
-def cannot_be_killed(rules: Rules, state: State, event: ControlleeChanged) -> Decision:
-    stuck = replace(state.controllee, state=ControlleeState.STOP_FAILED)
+def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
     because = f"stop_failed: {event.because}; nobody starts before it is dead"
-    told = Emit(state.role, state.term, because, warning=True)
-    warned = Decision(replace(state, controllee=stuck), (told,))
-    if state.role is not Role.ELECTION:
-        return warned
-    return warned.then(lambda s: to_passive(rules, s, (Cause.UNFIT, because)))
+    state.tell(because, warning=True)
+    if state.role is Role.ELECTION:
+        to_passive(rules, state, Cause.UNFIT, because)
 
 
 # --- A restart by an operator ---
 
 
-def on_restart(rules: Rules, state: State, asked: Restart) -> Decision:
+def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
     """End the controllee, after HAD_PRE_STOP, and start it again in the same leadership. One that
     waits for its next restart is started now.
     """
-    leading = state.leading
-    refusal = restart_refusal(rules, state)
-    if refusal or leading is None:
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
+    if refusal := restart_refusal(rules, state):
+        state.answer(asked.id, refusal, ok=False)
+        return
+    assert state.leading is not None
     name = rules.identity.controllee
-    told = Emit(state.role, state.term, f"restarts {name}: {asked.because}")
-    answer = Answer(asked.id, ok=True, text=f"{rules.me} restarts {name}")
-    state = replace(state, leading=replace(leading, restarting=True))
+    state.tell(f"restarts {name}: {asked.because}")
+    state.answer(asked.id, f"{rules.me} restarts {name}", ok=True)
+    state.leading = replace(state.leading, restarting=True)
     if state.restart_at is not None or is_idle(state):
-        return Decision(replace(state, restart_at=state.now), (told, answer))
-    begun = Decision(state, (told, answer))
-    if CommandKind.PRE_STOP not in rules.errands:
-        return begun.then(end_for_restart)
-    change = (rules.me, rules.me)
-    return begun.then(lambda s: commands.ask(rules, s, CommandKind.PRE_STOP, Cause.RESTART, change))
+        state.restart_at = state.now
+    elif CommandKind.PRE_STOP in rules.errands:
+        commands.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
+    else:
+        end_for_restart(state)
 
 
 def restart_refusal(rules: Rules, state: State) -> str:
@@ -390,11 +346,10 @@ def restart_refusal(rules: Rules, state: State) -> str:
     return f"{name} does not run at the moment: {controllee.value}; see `hadelect explain`"
 
 
-def end_for_restart(state: State) -> Decision:
-    state, unchecked = commands.stop_probing(state)
-    stopping = replace(state.controllee, state=ControlleeState.STOPPING)
-    end = End(state.term, "restarted by an operator")
-    return Decision(replace(state, controllee=stopping), (*unchecked, end))
+def end_for_restart(state: Draft) -> None:
+    commands.stop_probing(state)
+    commands.mark_stopping(state)
+    state.do(End(state.term, "restarted by an operator"))
 
 
 def ends_for_restart(state: State) -> bool:
@@ -407,68 +362,55 @@ def ends_for_restart(state: State) -> bool:
 # --- The disk and the cooldown ---
 
 
-def on_persist_failed(rules: Rules, state: State, failed: PersistFailed) -> Decision:
+def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None:
     """The member is unfit at once and cannot vote. A leader goes on."""
-    news = not state.fitness.store
     because = f"the state directory does not take writes: {failed.because}"
-    fitness = replace(
-        state.fitness, store=because, store_retry_at=Millis(state.now + STORE_RETRY_MS)
-    )
-    state = replace(state, fitness=fitness)
-    told = (Emit(state.role, state.term, because, warning=True),) if news else ()
-    candidacy = state.candidacy
-    if candidacy and candidacy.phase is Phase.VOTE:
-        return Decision(state, told).then(lambda s: give_up(rules, s, candidacy))
-    return Decision(state, told)
-
-
-def store_works(state: State, serial: int) -> Decision:
-    state = replace(state, durable=max(state.durable, serial))
     if not state.fitness.store:
-        return Decision(state)
-    state = replace(state, fitness=replace(state.fitness, store=""))
-    return Decision(
-        state, (Emit(state.role, state.term, "the state directory takes writes again"),)
-    )
+        state.tell(because, warning=True)
+    retry_at = Millis(state.now + STORE_RETRY_MS)
+    state.fitness = replace(state.fitness, store=because, store_retry_at=retry_at)
+    if state.candidacy and state.candidacy.phase is Phase.VOTE:
+        give_up(rules, state, state.candidacy)
 
 
-def recover(state: State) -> Decision:
+def store_works(state: Draft, serial: int) -> None:
+    state.durable = max(state.durable, serial)
+    if state.fitness.store:
+        state.fitness = replace(state.fitness, store="")
+        state.tell("the state directory takes writes again")
+
+
+def recover(state: Draft) -> None:
     """After the cooldown, the member is fit again. After a disk failure, try to write again."""
-    fitness: Fitness = state.fitness
-    if fitness.until is not None and state.now >= fitness.until:
-        fitness = replace(fitness, controllee="", state="", until=None)
-        state = replace(state, fitness=fitness)
-        told = Emit(state.role, state.term, "its cooldown is over: fit again")
-        return Decision(state, (told,)).then(recover)
-    if fitness.store and state.now >= fitness.store_retry_at:
-        at = Millis(state.now + STORE_RETRY_MS)
-        state = replace(state, fitness=replace(fitness, store_retry_at=at))
-        state = state.with_record(state.record)
-        return Decision(state, (Persist(state.record),))
-    return Decision(state)
+    if state.fitness.until is not None and state.now >= state.fitness.until:
+        state.fitness = replace(state.fitness, controllee="", state="", until=None)
+        state.tell("its cooldown is over: fit again")
+    if state.fitness.store and state.now >= state.fitness.store_retry_at:
+        state.fitness = replace(state.fitness, store_retry_at=Millis(state.now + STORE_RETRY_MS))
+        state.persist(state.record)
 
 
-def on_retry(rules: Rules, state: State, asked: Retry) -> Decision:
+def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     """Forget failures and cooldown. A leader that waits for the next restart of its controllee
     restarts it now; a state directory that took no writes is tried now.
     """
     fitness, waits = state.fitness, state.restart_at is not None
     forgets = waits or bool(fitness.until or fitness.store or state.exits or state.relapses)
-    fitness = replace(fitness, controllee="", state="", until=None, store_retry_at=state.now)
-    restart_at = state.now if waits else None
-    state = replace(state, fitness=fitness, exits=(), relapses=0, restart_at=restart_at)
-    state = replace(state, report_due=state.now)  # Peers hear at once that it is fit.
+    state.fitness = replace(fitness, controllee="", state="", until=None, store_retry_at=state.now)
+    state.exits, state.relapses = (), 0
+    state.restart_at = state.now if waits else None
+    state.report_due = state.now  # Peers hear at once that it is fit.
     if left := unfit_because(rules, state):
-        return Decision(state, (Answer(asked.id, ok=False, text=f"{rules.me} is not fit: {left}"),))
-    if not forgets:
-        return Decision(state, (Answer(asked.id, ok=True, text=f"{rules.me} had no failures"),))
-    words = f"its failures are forgotten: {asked.because}"
-    told = Emit(state.role, state.term, words)
-    text = (
-        f"the failures of {rules.me} are forgotten, it counts as fit; `hadelect status` shows"
-        f" whether {rules.identity.controllee} goes on running"
-    )
-    return Decision(state, (told, Answer(asked.id, ok=True, text=text)))
+        state.answer(asked.id, f"{rules.me} is not fit: {left}", ok=False)
+    elif not forgets:
+        state.answer(asked.id, f"{rules.me} had no failures", ok=True)
+    else:
+        state.tell(f"its failures are forgotten: {asked.because}")
+        text = (
+            f"the failures of {rules.me} are forgotten, it counts as fit; `hadelect status` shows"
+            f" whether {rules.identity.controllee} goes on running"
+        )
+        state.answer(asked.id, text, ok=True)
 
 
 # --- When a hook, a probe or the fence command has ended ---
@@ -477,70 +419,72 @@ FENCE_FIRST_MS = 2_000
 FENCE_LONGEST_MS = 60_000
 
 
-def on_ran(rules: Rules, state: State, ran: CommandFinished) -> Decision:
+def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+    asking, gate, hook = state.candidacy, state.gate, state.hooks.running
     if ran.id == state.check.id:
-        return commands.on_checked(rules, state, ran)
-    asking = state.candidacy
-    if asking and ran.id == asking.fence_id:
-        return on_fenced(rules, state, asking, ran)
-    gate = state.gate
-    if gate.run and gate.retry_at is None and ran.id == gate.run.id:
-        return on_answered(rules, state, gate.run, ran)
-    run, unwanted = state.hooks.running, state.hooks.unwanted
-    if run is None or run.id != ran.id:
-        return Decision(state)
-    state = replace(state, hooks=replace(state.hooks, running=None, unwanted=False))
-    done = Decision(state)
-    if not unwanted:
-        if ran.outcome is not Outcome.DONE:
-            words = f"{run.errand.value} failed: {ran.because}"
-            state = replace(state, hooks=replace(state.hooks, failed=(run.errand, run.id)))
-            done = Decision(state, (Emit(state.role, state.term, words, warning=True),))
-        done = done.then(lambda s: on_hook(rules, s, run, ran))
-    return done.then(lambda s: resign.continue_resign(rules, s)).then(commands.begin_next)
+        commands.on_checked(rules, state, ran)
+    elif asking and ran.id == asking.fence_id:
+        on_fenced(rules, state, asking, ran)
+    elif gate.run and gate.retry_at is None and ran.id == gate.run.id:
+        on_answer = flushed if gate.run.errand is CommandKind.FLUSH_STATE else prepared
+        on_answer(rules, state, gate.run, ran)
+    elif hook and ran.id == hook.id:
+        wanted = not state.hooks.unwanted
+        state.hooks = replace(state.hooks, running=None, unwanted=False)
+        if wanted:
+            on_hook(rules, state, hook, ran)
+        continue_resign(rules, state)
+        commands.begin_next(state)
 
 
-def on_hook(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Decision:
+def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     """The hook ended, and its result still matters."""
-    if run.errand is CommandKind.PRE_START:
-        return before_start(rules, state, ran)
-    if run.errand is CommandKind.PRE_STOP:
-        if left := state.leaving:
-            return Decision(state, (Stop(state.term, kill=False, because=left.because),))
-        runs_still = state.controllee.state is ControlleeState.RUNNING
-        wanted = state.leading is not None and state.leading.restarting and runs_still
-        return end_for_restart(state) if wanted else Decision(state)
-    return Decision(state)
-
-
-def before_start(rules: Rules, state: State, ran: CommandFinished) -> Decision:
-    """HAD_PRE_START is over: start the controllee, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
-        return resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
-    return commands.start_now(rules, state)
+        state.hooks = replace(state.hooks, failed=(run.errand, run.id))
+        state.tell(f"{run.errand.value} failed: {ran.because}", warning=True)
+    if run.errand is CommandKind.PRE_START:
+        before_start(rules, state, ran)
+    elif run.errand is CommandKind.PRE_STOP:
+        before_stop(state)
 
 
-def on_fenced(rules: Rules, state: State, asking: Candidacy, ran: CommandFinished) -> Decision:
+def before_start(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+    """HAD_PRE_START is over: start the controllee, unless the hook vetoed that."""
+    if ran.outcome is Outcome.DONE:
+        commands.start_now(rules, state)
+    else:
+        resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
+
+
+def before_stop(state: Draft) -> None:
+    """HAD_PRE_STOP is over: end the controllee, whatever the hook said."""
+    runs_still = state.controllee.state is ControlleeState.RUNNING
+    if state.leaving:
+        state.do(Stop(state.term, kill=False, because=state.leaving.because))
+    elif state.leading and state.leading.restarting and runs_still:
+        end_for_restart(state)
+
+
+def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinished) -> None:
     """If the silent leader is fenced, ask all again and stand. If not, try again later."""
     assert asking.silent is not None
+    state.candidacy = replace(asking, fence_id=0)
     if ran.outcome is Outcome.DONE:
-        words = f"HAD_FENCE_COMMAND: {asking.silent.leader} is fenced"
-        state = replace(state, fenced=asking.silent)
-        sure = replace(state, candidacy=replace(asking, fence_id=0))
-        told = Decision(sure, (Emit(state.role, state.term, words),))
-        return told.then(lambda s: candidate.send_prevotes(rules, s))
+        state.fenced = asking.silent
+        state.tell(f"HAD_FENCE_COMMAND: {asking.silent.leader} is fenced")
+        candidate.send_prevotes(rules, state)
+        return
     failures = asking.fence_failures + 1
     wait = min(FENCE_LONGEST_MS, FENCE_FIRST_MS * 2 ** min(failures - 1, 10))
     words = (
         f"HAD_FENCE_COMMAND failed ({ran.because}): no take-over from {asking.silent.leader},"
         f" tried again in {wait / 1000:g} s"
     )
-    failed = replace(state.hooks, failed=(CommandKind.FENCE, ran.id))
-    told = Decision(replace(state, candidacy=replace(asking, fence_id=0), hooks=failed))
-    told = told.plus(Emit(state.role, state.term, words, warning=True))
+    state.hooks = replace(state.hooks, failed=(CommandKind.FENCE, ran.id))
+    state.tell(words, warning=True)
+    to_passive(rules, state, Cause.LOST_ELECTION, words)
     again = replace(asking, phase=Phase.PROBE, probes=0, fence_id=0, fence_failures=failures)
-    passive = told.then(lambda s: to_passive(rules, s, (Cause.LOST_ELECTION, words)))
-    return Decision(candidate.schedule(rules, passive.state, again, wait), passive.effects)
+    candidate.schedule(rules, state, again, wait)
 
 
 # --- When the replication daemon has answered ---
@@ -557,13 +501,7 @@ def on_fenced(rules: Rules, state: State, asking: Candidacy, ran: CommandFinishe
 PREPARE_AGAIN_MS = 3_000
 
 
-def on_answered(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Decision:
-    if run.errand is CommandKind.FLUSH_STATE:
-        return flushed(rules, state, run, ran)
-    return prepared(rules, state, run, ran)
-
-
-def prepared(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Decision:
+def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     leading, mine = state.leading, state.replica
     assert leading is not None
     assert mine is not None
@@ -571,87 +509,70 @@ def prepared(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Deci
     if ran.outcome is Outcome.DONE:
         took = (state.now - state.gate.since) / 1000
         words = f"its state is ready after {took:.1f} s: {mine.version or 'nothing kept before'}"
-        known = f"{words}; {ran.because}" if ran.because else words
-        told = Emit(state.role, state.term, known, warning=bool(ran.because))
+        state.tell(f"{words}; {ran.because}" if ran.because else words, warning=bool(ran.because))
     elif ran.outcome is Outcome.UNKNOWN and leading.started and not state.gate.because:
         words = f"{name} starts again on the files that it left, unasked: {ran.because}"
-        told = Emit(state.role, state.term, words, warning=True)
+        state.tell(words, warning=True)
     else:
-        return not_prepared(rules, state, run, ran)
-    state = replace(state, gate=Gate())
-    return Decision(state, (told,)).then(lambda s: start_controllee(rules, s, run.cause, run.old))
+        not_prepared(rules, state, run, ran)
+        return
+    state.gate = Gate()
+    commands.start(rules, state, run.cause, run.old)
 
 
-def not_prepared(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Decision:
+def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     """Do not start. Resign if another member could start at once; otherwise try again."""
     assert state.replica is not None
     words = f"{rules.identity.controllee} is not started, its state is not ready: {ran.because}"
-    heir = replica_gate.heir(rules, state, state.replica)
-    if heir is not None:
-        state = replace(state, fitness=replace(state.fitness, state=words))
-        return resign_with_cooldown(
-            rules, replace(state, gate=Gate()), ResignState(heir, Cause.UNFIT, words)
-        )
-    news = ran.because != state.gate.because
-    told = (Emit(state.role, state.term, words, warning=True),) if news else ()
+    if heir := replica_gate.heir(rules, state, state.replica):
+        state.fitness, state.gate = replace(state.fitness, state=words), Gate()
+        resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, words))
+        return
+    if ran.because != state.gate.because:
+        state.tell(words, warning=True)
     again = Millis(state.now + PREPARE_AGAIN_MS)
-    gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
-    return Decision(replace(state, gate=gate), told)
+    state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
 
 
-def flushed(rules: Rules, state: State, run: Run, ran: CommandFinished) -> Decision:
-    state = replace(state, gate=Gate(flushed=True))
+def flushed(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+    state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None
-        words = f"its last state, {version}, is at {run.new or 'another member'}"
+        state.tell(f"its last state, {version}, is at {run.new or 'another member'}")
     else:
         assert state.leaving is not None
-        lost = replica_gate.at_risk(rules, state, state.leaving.successor)
-        why = f"{ran.because}; {lost}"
+        why = f"{ran.because}; {replica_gate.at_risk(rules, state, state.leaving.successor)}"
         words = f"its last state may be nowhere else; it resigns all the same: {why}"
-    failed = ran.outcome is not Outcome.DONE
-    told = Decision(state, (Emit(state.role, state.term, words, warning=failed),))
-    return told.then(lambda s: continue_resign(rules, s))
+        state.tell(words, warning=True)
+    continue_resign(rules, state)
 
 
 # --- Our own copy of the state ---
 
 
-def on_replica(rules: Rules, state: State, changed: ReplicaChanged) -> Decision:
+def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     """The replication daemon reports on our copy of the state."""
     old, new = state.replica, changed.replica
     if old is None:
-        return Decision(state)  # Replication is not configured.
-    told: tuple[Effect, ...] = ()
-    state = replace(state, replica=new, replica_at=state.now)
+        return  # Replication is not configured.
+    state.replica, state.replica_at = new, state.now
     if new.problem != old.problem:
-        state = replace(state, report_due=state.now)
+        state.report_due = state.now
         words = new.problem or f"its copy of the state is well: {new.version or 'none yet'}"
-        told = (Emit(state.role, state.term, words, warning=bool(new.problem)),)
-    if (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem):
-        state = look_again(state)
-    return Decision(state, told).then(lambda s: caught_up(rules, s, new))
+        state.tell(words, warning=bool(new.problem))
+    news = (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem)
+    if news and state.gate.retry_at is not None:
+        # Repeat a failed preparation at once: what it lacked may be there now.
+        state.gate = replace(state.gate, retry_at=state.now)
+    caught_up(rules, state, new)
 
 
-def on_said(state: State, said: ReplicationSaid) -> Decision:
-    told = Emit(state.role, state.term, said.because, warning=said.warning)
-    return Decision(state, (told,))
-
-
-def look_again(state: State) -> State:
-    """Repeat a failed preparation at once: what it lacked may be there now."""
-    gate = state.gate
-    if gate.retry_at is None:
-        return state
-    return replace(state, gate=replace(gate, retry_at=state.now))
-
-
-def caught_up(rules: Rules, state: State, mine: Replica) -> Decision:
+def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
     """A member that lacked the newest state has it now: it is fit before its cooldown is over."""
     fitness = state.fitness
     lacks = mine.problem or not mine.ready or replica_gate.awaited(rules, state, mine)
     if not fitness.state or lacks:
-        return Decision(state)
+        return
     until = fitness.until if fitness.controllee else None
-    state = replace(state, fitness=replace(fitness, state="", until=until), report_due=state.now)
-    return Decision(state, (Emit(state.role, state.term, "it has the newest state: fit again"),))
+    state.fitness, state.report_due = replace(fitness, state="", until=until), state.now
+    state.tell("it has the newest state: fit again")

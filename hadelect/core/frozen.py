@@ -17,8 +17,17 @@ import msgspec
 if TYPE_CHECKING:
     from dataclasses import dataclass as dataclass  # noqa: PLC0414 - re-exported
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
+
+    class Frozen(msgspec.Struct):
+        """The base of an immutable class that has a mutable subclass. The type checker allows no
+        such pair: it takes both for mutable, and only the interpreter refuses an assignment.
+        """
+
 else:
     replace = msgspec.structs.replace
+
+    class Frozen(msgspec.Struct, frozen=True):
+        pass
 
     def dataclass(*, frozen: bool, slots: bool = False) -> Callable[[type], type]:
         """Make a class of immutable values from a class with annotated fields."""
@@ -30,6 +39,9 @@ else:
             return new_class(kind.__name__, (msgspec.Struct,), options, lambda to: to.update(body))
 
         return made
+
+
+astuple = msgspec.structs.astuple
 
 
 def is_frozen(kind: Any) -> bool:

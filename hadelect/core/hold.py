@@ -14,13 +14,11 @@ high availability.
 5. Only the holder ends its hold early. If its machine is gone for good, an operator vouches for it.
 """
 
-from hadelect.core.effects import Answer, Emit, Persist, Send
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
-from hadelect.core.messages import OffersConfig
-from hadelect.core.pool_config import change_under_way, id_of, upgrades_first, with_record_config
+from hadelect.core.pool_config import change_under_way, id_of, impose, upgrades_first
 from hadelect.core.queries import is_idle, leader_lives, next_own_term, reached, reaches
-from hadelect.core.state import ConfigChange, Decision, State
+from hadelect.core.state import ConfigChange, Draft, State
 from hadelect.core.text import end_of, held
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
@@ -32,19 +30,19 @@ from hadelect.core.vocabulary import (
 )
 
 
-def on_hold(rules: Rules, state: State, asked: HoldPool) -> Decision:
+def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
     """The answer comes when all that count have it on disk, or cannot be reached."""
     if asked.lost is not None:
-        return end_for_the_lost(rules, state, asked)
+        end_for_the_lost(rules, state, asked)
+        return
     refusal = refusal_to_hold(rules, state, asked.hold)
     leading, config = state.leading, state.record.config
     if refusal or leading is None or config is None:
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
+        state.answer(asked.id, refusal, ok=False)
+        return
     settings = replace(config.now, hold=asked.hold and replace(asked.hold, asked_at=state.now))
-    change = ConfigChange(settings, asked.because, asked.id)
-    words = held(asked.hold) if asked.hold else "others may lead again"
-    told = Emit(state.role, state.term, f"{words}: {asked.because}")
-    return Decision(replace(state, leading=replace(leading, change=change)), (told,))
+    state.leading = replace(leading, change=ConfigChange(settings, asked.because, asked.id))
+    state.tell(f"{held(asked.hold) if asked.hold else 'others may lead again'}: {asked.because}")
 
 
 def refusal_to_hold(rules: Rules, state: State, wanted: Hold | None) -> str:
@@ -70,40 +68,38 @@ def refusal_to_hold(rules: Rules, state: State, wanted: Hold | None) -> str:
     return upgrades_first(state.peers)
 
 
-def tick(rules: Rules, state: State) -> Decision:
+def tick(rules: Rules, state: Draft) -> None:
     """The time of another member's hold is over, and that member is not there to end it."""
     hold, record = rules.hold, state.record
     if hold is None or not 0 < record.held_until <= state.now or leader_lives(state, state.now):
-        return Decision(state)
-    state = state.with_record(replace(record, hold_expired=True))
+        return
+    state.persist(replace(record, hold_expired=True))
     said = f"the pause is over and {hold.holder} does not lead: others may lead again"
-    told = Emit(state.role, state.term, said, warning=True)
-    return Decision(state, (Persist(state.record), told))
+    state.tell(said, warning=True)
 
 
-def end_expired(state: State) -> State:
+def end_expired(state: Draft) -> None:
     """A leader that has waited out a hold takes it out of the agreed configuration."""
     leading, config = state.leading, state.record.config
     if leading is None or leading.change or config is None or config.now.hold is None:
-        return state
+        return
     change = ConfigChange(free(config.now), "the time of the pause is over")
-    return replace(state, leading=replace(leading, change=change))
+    state.leading = replace(leading, change=change)
 
 
-def end_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> Decision:
+def end_for_the_lost(rules: Rules, state: Draft, asked: HoldPool) -> None:
     """The holder cannot end it any more. If it lives after all, two run: the operator vouches."""
     config = state.record.config
     refusal = refusal_for_the_lost(rules, state, asked)
     if refusal or config is None:
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
+        state.answer(asked.id, refusal, ok=False)
+        return
     term = next_own_term(rules, state, state.now)
     before = free(config.before) if config.before else None
-    ended = PoolConfig(term, config.number + 1, free(config.now), before)
-    state = with_record_config(rules, state, ended)
+    impose(rules, state, PoolConfig(term, config.number + 1, free(config.now), before))
     said = f"{asked.lost} is gone, others may lead again"
-    told = Emit(state.role, state.term, f"{said}: {asked.because}", warning=True)
-    offers = tuple([Send(peer.name, OffersConfig(ended)) for peer in state.peers])
-    return Decision(state, (Persist(state.record, then=offers), told, Answer(asked.id, True, said)))
+    state.tell(f"{said}: {asked.because}", warning=True)
+    state.answer(asked.id, said, ok=True)
 
 
 def free(settings: PoolSettings) -> PoolSettings:

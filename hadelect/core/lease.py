@@ -1,13 +1,13 @@
 """Leases: what a voter promises, and how long a leader may act on it.
 
 With them mode majority never has two leaders (docs/developer/election.md has the argument). This
-file computes promises and authority; `step` in member.py compares the authority with the time, and
-the init of the scheduler enforces the deadline.
+file computes promises and authority; `handle` in member.py compares the authority with the time,
+and the init of the scheduler enforces the deadline.
 """
 
 import hashlib
 
-from hadelect.core.effects import Extend, Persist, Send
+from hadelect.core.effects import Extend, Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
 from hadelect.core.queries import (
@@ -17,7 +17,7 @@ from hadelect.core.queries import (
     has_learned,
     leader_lives,
 )
-from hadelect.core.state import LONG_AGO, Decision, Known, LeaderState, Promise, State
+from hadelect.core.state import LONG_AGO, Draft, Known, LeaderState, Promise, State
 from hadelect.core.vocabulary import (
     ControlleeState,
     Leadership,
@@ -25,7 +25,6 @@ from hadelect.core.vocabulary import (
     Name,
     Role,
     Rules,
-    Term,
     VoteDenial,
     promise_length,
 )
@@ -50,12 +49,12 @@ def secret_matches(secret: str, secret_hash: str) -> bool:
     return bool(secret) and hashlib.sha256(secret.encode()).hexdigest() == secret_hash
 
 
-def with_known(state: State, leadership: Leadership, secret_hash: str) -> State:
+def remember(state: Draft, leadership: Leadership, secret_hash: str) -> None:
     """Remember the hash that a proof of this leadership's end must match."""
     if not secret_hash or (state.known and state.known[-1] == Known(leadership, secret_hash)):
-        return state
+        return
     others = tuple(entry for entry in state.known if entry.leadership != leadership)
-    return replace(state, known=(*others, Known(leadership, secret_hash))[-REMEMBERED:])
+    state.known = (*others, Known(leadership, secret_hash))[-REMEMBERED:]
 
 
 def proves(state: State, proof: DeathProof) -> bool:
@@ -70,7 +69,7 @@ def proves(state: State, proof: DeathProof) -> bool:
     )
 
 
-def with_release(state: State, proof: DeathProof) -> State:
+def release(state: Draft, proof: DeathProof) -> None:
     """The leadership is over for good, and all others of its leader with the same secret."""
     over = [Leadership(proof.term, proof.leader)]
     over += [
@@ -80,14 +79,13 @@ def with_release(state: State, proof: DeathProof) -> State:
         and secret_matches(proof.secret, entry.secret_hash)
     ]
     news = tuple(dict.fromkeys(entry for entry in over if entry not in state.released))
-    released = (*state.released, *news)[-REMEMBERED:]
+    state.released = (*state.released, *news)[-REMEMBERED:]
     promise = state.promise
-    if promise and Leadership(promise.term, promise.leader) in released:
-        promise = None
-    return replace(state, released=released, promise=promise)
+    if promise and Leadership(promise.term, promise.leader) in state.released:
+        state.promise = None
 
 
-def reassured(rules: Rules, state: State) -> State:
+def shorten_mute(rules: Rules, state: Draft) -> None:
     """A member that may have forgotten a promise is mute. In a new pool there was none: all others
     say that they never knew a leader, and nobody else has called meanwhile. (If many disks are
     lost at once, its file may be older than the pool.)
@@ -96,45 +94,42 @@ def reassured(rules: Rules, state: State) -> State:
     has said how long it may count on a promise, the longest of these is enough.
     """
     if not state.record.forgetful or state.now >= state.mute_until:
-        return state
+        return
     said = [peer.standing for peer in state.peers]
     if all(peer.was_new for peer in state.peers):
         called_by = Millis(state.started_at + rules.greet_ms)
-        return replace(state, mute_until=min(state.mute_until, max(state.now, called_by)))
-    if not rules.counts_votes or None in said:
-        return state
-    longest = max(rules.lease_ms, *(standing.longest_lease_ms for standing in said if standing))
-    until = Millis(state.started_at + promise_length(longest))
-    return replace(state, mute_until=min(state.mute_until, until))
+        state.mute_until = min(state.mute_until, max(state.now, called_by))
+    elif rules.counts_votes and None not in said:
+        longest = max(rules.lease_ms, *(standing.longest_lease_ms for standing in said if standing))
+        until = Millis(state.started_at + promise_length(longest))
+        state.mute_until = min(state.mute_until, until)
 
 
 def grant_refusal(
     rules: Rules, state: State, sender: Name, proof: DeathProof | None
-) -> tuple[VoteDenial | None, State]:
-    """Why `sender` gets no vote now (None = it may get one). Remembers a valid proof from it."""
+) -> VoteDenial | None:
+    """Why `sender` gets no vote now; None = it may get one."""
     now = state.now
-    if proof and proves(state, proof):
-        state = with_release(state, proof)
     if sender not in rules.identity.members:
-        return VoteDenial.NOT_A_MEMBER, state
+        return VoteDenial.NOT_A_MEMBER
     if state.role is Role.LEADER:
-        return VoteDenial.LEADER_ALIVE, state
+        return VoteDenial.LEADER_ALIVE
     if leader_lives(state, now) and not is_hearsay(state, proof):
-        return VoteDenial.LEADER_ALIVE, state
+        return VoteDenial.LEADER_ALIVE
     if state.controllee.state is not ControlleeState.STOPPED:
-        return VoteDenial.PROMISED, state
+        return VoteDenial.PROMISED
     if blocking_misfits(rules, state):
-        return VoteDenial.INCOMPATIBLE, state
+        return VoteDenial.INCOMPATIBLE
     if now < state.mute_until or state.role is Role.PRE:
-        return VoteDenial.MUTE, state
+        return VoteDenial.MUTE
     if not has_learned(rules, state, now):
-        return VoteDenial.BLANK, state
+        return VoteDenial.BLANK
     promise = active_promise(state, now)
     if promise and not is_owed_to(state, promise, sender):
-        return VoteDenial.PROMISED, state
+        return VoteDenial.PROMISED
     if state.fitness.store:
-        return VoteDenial.NO_STORE, state
-    return None, state
+        return VoteDenial.NO_STORE
+    return None
 
 
 def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
@@ -169,68 +164,61 @@ def longest_owed(state: State, lease_ms: Millis) -> Millis:
     return lease_ms
 
 
-def grant(state: State, sender: Name, asked: VoteRequest) -> Decision:
+def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
     """Vote: make the promise, write it to disk, and only then send the vote."""
-    until = promise_end(state, sender, asked.lease_ms)
-    promised = Promise(asked.term, sender, until, state.peer(sender).life)
     vote = Send(sender, Vote(asked.term, asked.sent_at, copy_now(state, state.now)))
+    until = promise_end(state, sender, asked.lease_ms)
+    longest = longest_owed(state, asked.lease_ms)
+    state.promise = Promise(asked.term, sender, until, state.peer(sender).life)
+    state.patience_until = until
     record = state.record
     again = (record.promised_term, record.promised_to) == (asked.term, sender)
-    longest = longest_owed(state, asked.lease_ms)
     if again and longest == record.longest_lease_ms and not record.forgetful:
         # Asked again: the promise is renewed. The same vote leaves if it is on disk by now.
-        renewed = replace(state, promise=promised, patience_until=until)
-        return Decision(renewed, (vote,) if state.durable >= state.promise_serial else ())
-    record = replace(
-        record,
-        term=asked.term,
-        vote=sender,
-        promised_term=asked.term,
-        promised_to=sender,
-        promised_life=promised.life,
-        promised_hash=asked.secret_hash,
-        longest_lease_ms=longest,
-        forgetful=False,
-    )
-    voted = replace(
-        with_known(state, Leadership(asked.term, sender), asked.secret_hash).with_record(record),
-        promise=promised,
-        patience_until=until,
-        leader=None,
-        wanted=None,
-        stand_at=None,
-        forgetful=False,
-    )
-    voted = replace(voted, promise_serial=voted.record.serial)
-    return Decision(voted, (Persist(voted.record, then=(vote,)),))
+        if state.durable >= state.promise_serial:
+            state.do(vote)
+        return
+    remember(state, Leadership(asked.term, sender), asked.secret_hash)
+    state.leader = state.wanted = state.stand_at = None
+    state.forgetful = False
+    record = with_promise(record, state.promise, asked.secret_hash, longest)
+    state.promise_serial = state.persist(replace(record, term=asked.term, vote=sender), vote)
 
 
-def promise_to_leader(state: State, leader: Name, alive: Alive, ack: Send) -> Decision:
-    """Ack an Alive and renew the promise. The ack leaves once the disk knows leader and lease."""
+def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bool:
+    """Ack an Alive and renew the promise. The ack leaves once the disk knows leader and lease.
+
+    Returns False if this ack never leaves, because an earlier write is still under way.
+    """
     until = promise_end(state, leader, alive.lease_ms)
     longest = longest_owed(state, alive.lease_ms)
-    life = state.peer(leader).life
-    promised = replace(state, promise=Promise(alive.term, leader, until, life))
+    state.promise = Promise(alive.term, leader, until, state.peer(leader).life)
     record = state.record
     written = (record.promised_term, record.promised_to) == (alive.term, leader)
     written = written and alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))
-    at_once = (ack,) if written and state.durable >= state.promise_serial else ()
+    at_once = written and state.durable >= state.promise_serial
+    if at_once:
+        state.do(ack)
     if written and longest == record.longest_lease_ms and not record.forgetful:
-        return Decision(promised, at_once)
-    record = replace(
+        return at_once
+    state.forgetful = False
+    record = with_promise(record, state.promise, alive.secret_hash, longest)
+    serial = state.persist(replace(record, led=max(record.led, alive.term)), ack)
+    if not written:
+        state.promise_serial = serial
+    return True
+
+
+def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: Millis) -> Record:
+    return replace(
         record,
-        led=Term(max(record.led, alive.term)),
-        promised_term=alive.term,
-        promised_to=leader,
-        promised_life=life,
-        promised_hash=alive.secret_hash,
-        longest_lease_ms=longest,
+        promised_term=promise.term,
+        promised_to=promise.leader,
+        promised_life=promise.life,
+        promised_hash=secret_hash,
+        longest_lease_ms=lease_ms,
         forgetful=False,
     )
-    promised = replace(promised.with_record(record), forgetful=False)
-    if not written:
-        promised = replace(promised, promise_serial=promised.record.serial)
-    return Decision(promised, (*at_once, Persist(promised.record, then=(ack,))))
 
 
 def agreed_lease(state: State) -> int:
@@ -292,33 +280,29 @@ def majority_until(rules: Rules, instants: tuple[tuple[Name, Millis], ...]) -> M
     return min(ends, default=LONG_AGO)
 
 
-def with_majority(rules: Rules, state: State) -> Decision:
+def extend_by_acks(rules: Rules, state: Draft) -> None:
     """Update authority and deadline from the acks."""
     leading = state.leading
     assert leading is not None
-    return with_authority(
-        state, majority_until(rules, leading.acked), majority_until(rules, leading.safe)
-    )
+    extend(state, majority_until(rules, leading.acked), majority_until(rules, leading.safe))
 
 
-def with_own_word(rules: Rules, state: State) -> Decision:
+def extend_without_acks(rules: Rules, state: Draft) -> None:
     """Mode none, a pool of one, or a hold: sending an Alive is enough to extend authority."""
     until = Millis(state.now + rules.lease_ms)
-    return with_authority(state, until, Millis(until - rules.margin_ms))
+    extend(state, until, Millis(until - rules.margin_ms))
 
 
-def with_authority(state: State, until: Millis, due: Millis) -> Decision:
+def extend(state: Draft, until: Millis, due: Millis) -> None:
     """Extend authority to `until` and the tree's deadline to `due`; neither moves back."""
     leading = state.leading
     assert leading is not None
     until = max(until, leading.authority_until)
     deadline = max(leading.deadline, due)
-    later = deadline > leading.deadline
-    leading = replace(leading, authority_until=until, deadline=deadline)
-    state = replace(state, leading=leading)
+    state.leading = replace(leading, authority_until=until, deadline=deadline)
     # Before its first start the supervisor does not know of this leadership.
-    extends = later and leading.started
-    return Decision(state, (Extend(state.term, deadline),) if extends else ())
+    if deadline > leading.deadline and leading.started:
+        state.do(Extend(state.term, deadline))
 
 
 def with_next_heartbeat(rules: Rules, leading: LeaderState, now: Millis) -> LeaderState:

@@ -18,7 +18,6 @@ from hadelect.core import (
     resign,
     voter,
 )
-from hadelect.core.candidate import next_instant
 from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
 from hadelect.core.events import (
     ChangePool,
@@ -47,8 +46,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.leader import say_alive
-from hadelect.core.lease import reassured, with_known
+from hadelect.core.lease import remember, shorten_mute
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -84,7 +82,7 @@ from hadelect.core.queries import (
 )
 from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.roles import change_role, to_passive, wait_again
-from hadelect.core.state import LONG_AGO, Decision, PeerView, Phase, Promise, State
+from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Promise, State
 from hadelect.core.text import Topic, happening, reason
 from hadelect.core.text import because as said
 from hadelect.core.vocabulary import (
@@ -144,7 +142,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         listens = min(listens, CALL_MS)
     silence = promise_length(LONGEST_LEASE_MS) if majority else promised
     needs_nobody = alone or rules.elects_itself
-    state = State(
+    state = Draft(
         now=now,
         started_at=now,
         role=Role.PRE,
@@ -164,52 +162,45 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         lease_wish=pool_config.wish_at_start(found, record.file_lease_ms),
     )
     if found is not None:
-        state = with_remembered(rules, state, found, same_boot=same_boot)
-    state = pool_config.with_peers(own, state)
-    told = Emit(Role.PRE, state.term, "starts", Cause.BOOT)
-    return Decision(state, (told, Persist(record)))
+        restore_promise(rules, state, found, same_boot=same_boot)
+    pool_config.update_peers(own, state)
+    state.do(Emit(Role.PRE, state.term, "starts", Cause.BOOT), Persist(record))
+    return state.decision()
 
 
-def with_remembered(rules: Rules, state: State, found: Record, *, same_boot: bool) -> State:
+def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: bool) -> None:
     """Restore the promise of the previous run."""
     exact = found.clean and same_boot
     if exact and found.mute_until > state.now:
-        state = replace(state, mute_until=found.mute_until)
+        state.mute_until = found.mute_until
     holder = found.promised_to
     if holder is None or holder == rules.me:
-        return state  # A promise to ourselves: our tree is verified dead before we leave PRE.
+        return  # A promise to ourselves: our tree is verified dead before we leave PRE.
     longest = max(rules.lease_ms, found.longest_lease_ms)
     until = found.promised_until if exact else Millis(state.now + promise_length(Millis(longest)))
-    promise = Promise(found.promised_term, holder, until, found.promised_life)
-    state = with_known(state, Leadership(promise.term, holder), found.promised_hash)
-    return replace(state, promise=promise)
+    state.promise = Promise(found.promised_term, holder, until, found.promised_life)
+    remember(state, Leadership(found.promised_term, holder), found.promised_hash)
 
 
-def step(own: Rules, state: State, event: Event, now: Millis) -> Decision:
+def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
     """Handle one event. `own`: the rules of this member's file."""
-    state = replace(state, now=now)
+    state = Draft.of(before)
+    state.now = now
     if state.quit_serial:
-        return on_quitting(state, event)
-    heard = pool_config.hear_config(own, state, event)
+        on_quitting(state, event)
+        return state.decision()
+    pool_config.hear_config(own, state, event)
     if type(event) is Reloaded:
-        heard = Decision(pool_config.with_new_file(own, state, event.rules))
+        pool_config.on_new_file(own, state, event.rules)
         event = replace(event, rules=pool_config.rules_in_force(event.rules, state))
-    if type(event) is PeerRefused and heard.state.record.config != state.record.config:
-        # It was refused by the list that we had: it connects again.
-        return follow_hold(own, state, heard)
-    ready = pool_config.with_guests(own, heard.state)
-    handled = handle(pool_config.rules_in_force(own, ready), ready, event)
-    settled = pool_config.go_on(own, handled.state)
-    decided = Decision(settled.state, heard.effects + handled.effects + settled.effects)
-    return follow_hold(own, state, decided)
-
-
-def follow_hold(own: Rules, before: State, decided: Decision) -> Decision:
-    """If a hold has begun or ended in this step, treat the controllee accordingly."""
-    if decided.state.record is before.record or hold_of(decided.state) == hold_of(before):
-        return decided
-    new = pool_config.rules_in_force(own, decided.state)
-    return decided.then(lambda s: controllee.on_hold_changed(new, s))
+    # A peer that was refused by the list that we had until now connects again.
+    if type(event) is not PeerRefused or state.record.config == before.record.config:
+        pool_config.update_peers(own, state)
+        handle(pool_config.rules_in_force(own, state), state, event)
+        pool_config.go_on(own, state)
+    if state.record is not before.record and hold_of(state) != hold_of(before):
+        controllee.on_hold_changed(pool_config.rules_in_force(own, state), state)
+    return state.decision()
 
 
 def hold_of(state: State) -> Hold | None:
@@ -217,109 +208,105 @@ def hold_of(state: State) -> Hold | None:
     return config.hold if config and not state.record.hold_expired else None
 
 
-def handle(rules: Rules, state: State, event: Event) -> Decision:
-    decided, now = Decision(state), state.now
-    if state.leading and now >= state.leading.authority_until:
+def handle(rules: Rules, state: Draft, event: Event) -> None:
+    if state.leading and state.now >= state.leading.authority_until:
         why = "its authority ran out: not enough members acked an Alive in time"
         if rules.uses_lock:
             why = "its authority ran out: it could not renew the lock in time"
-        decided = change_role(rules, state, Role.PASSIVE, (Cause.LOST_AUTHORITY, why))
-    decided = decided.then(lambda s: dispatch(rules, s, event))
+        change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
+    dispatch(rules, state, event)
     if rules.errands:
-        decided = decided.then(lambda s: commands.tell_leader(rules, s))
-    if decided.state.ending and decided.state.leading is None:
-        return decided.then(lambda s: resign.write_clean_record(rules, s))
-    return decided
+        commands.tell_leader(rules, state)
+    if state.ending and state.leading is None:
+        resign.write_clean_record(rules, state)
 
 
-def on_quitting(state: State, event: Event) -> Decision:
+def on_quitting(state: Draft, event: Event) -> None:
     """The clean record is being written: promise nothing any more."""
     match event:
         case Persisted(serial):
-            return resign.quit_now(state, serial, "")
+            resign.quit_now(state, serial, "")
         case PersistFailed(serial, because):
-            return resign.quit_now(state, serial, because)
-        case _:
-            return Decision(state)
+            resign.quit_now(state, serial, because)
 
 
-def dispatch(rules: Rules, state: State, event: Event) -> Decision:
+def dispatch(rules: Rules, state: Draft, event: Event) -> None:
     match event:
         case Tick():
-            return on_tick(rules, state, event)
+            on_tick(rules, state, event)
         case Received(sender, message):
-            return on_received(rules, state, sender, message)
+            on_received(rules, state, sender, message)
         case PeerRefused():
-            return on_peer_refused(rules, state, event)
+            on_peer_refused(rules, state, event)
         case DeathNotice():
-            return resign.on_notice(rules, state, event)
+            resign.on_notice(rules, state, event)
         case SupervisorReady():
-            return controllee.on_supervisor_ready(rules, state, event)
+            controllee.on_supervisor_ready(rules, state, event)
         case OrphanStillRunning():
-            return controllee.on_leftover(rules, state, event)
+            controllee.on_leftover(rules, state, event)
         case ForeignControllee():
-            return controllee.on_foreign(rules, state, event)
+            controllee.on_foreign(rules, state, event)
         case ReadinessChanged():
-            return controllee.on_readiness(state, event)
+            controllee.on_readiness(state, event)
         case ControlleeChanged():
-            return controllee.on_controllee(rules, state, event)
+            controllee.on_controllee(rules, state, event)
         case CommandFinished():
-            return controllee.on_ran(rules, state, event)
+            controllee.on_ran(rules, state, event)
         case ReplicaChanged():
-            return controllee.on_replica(rules, state, event)
+            controllee.on_replica(rules, state, event)
         case ReplicationSaid():
-            return controllee.on_said(state, event)
+            state.tell(event.because, warning=event.warning)
         case Persisted():
-            return on_persisted(rules, state, event)
+            on_persisted(rules, state, event)
         case PersistFailed():
-            return controllee.on_persist_failed(rules, state, event)
+            controllee.on_persist_failed(rules, state, event)
         case Handover():
-            return resign.on_handover(rules, state, event)
+            resign.on_handover(rules, state, event)
         case Drain():
-            return resign.on_drain(rules, state, event)
+            resign.on_drain(rules, state, event)
         case Retry():
-            return controllee.on_retry(rules, state, event)
+            controllee.on_retry(rules, state, event)
         case ChangePool():
-            return pool_config.on_change(rules, state, event)
+            pool_config.on_change(rules, state, event)
         case ForcePool():
-            return pool_config.on_force(rules, state, event)
+            pool_config.on_force(rules, state, event)
         case HoldPool():
-            return hold.on_hold(rules, state, event)
+            hold.on_hold(rules, state, event)
         case Restart():
-            return controllee.on_restart(rules, state, event)
+            controllee.on_restart(rules, state, event)
         case Shutdown():
-            return resign.on_shutdown(rules, state, event)
+            resign.on_shutdown(rules, state, event)
         case Reloaded():
-            return on_reloaded(rules, state, event)
-    assert_never(event)
+            on_reloaded(rules, state, event)
+        case _:
+            assert_never(event)
 
 
-def on_persisted(rules: Rules, state: State, written: Persisted) -> Decision:
-    works = controllee.store_works(state, written.serial)
-    own_vote = works.then(lambda s: candidate.on_own_vote_durable(rules, s, written))
-    return own_vote.then(lambda s: leader.on_term_durable(rules, s, written))
+def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
+    controllee.store_works(state, written.serial)
+    candidate.on_own_vote_durable(rules, state, written)
+    leader.on_term_durable(rules, state, written)
 
 
-def on_peer_refused(rules: Rules, state: State, refused: PeerRefused) -> Decision:
-    if refused.sender not in rules.peers:
-        if not refused.because:  # Only its Hello counted: `hear_config` has read it.
-            return Decision(state)
-        words = happening(refused)
-        return Decision(state, (Emit(state.role, state.term, words, warning=True),))
-    view = state.peer(refused.sender)
-    told = refusal_to_tell(view, refused.because, state.now)
+def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     because, hello = refused.because, refused.hello
+    if refused.sender not in rules.peers:
+        if because:  # Otherwise only its Hello counted: `hear_config` has read it.
+            state.tell(happening(refused), warning=True)
+        return
+    view = state.peer(refused.sender)
+    news = refusal_to_tell(view, because, state.now)
     if hello or not reaches(rules, view, state.now):  # Else a second process used its name.
         view = replace(view, refused_because=because, refused_at=state.now, misfit=hello)
-    met = leader.on_misfit_leader(rules, state.with_peer(view), refused)
-    if not told:
-        return met
-    view = replace(view, told_refusal=because, told_refusal_at=state.now)
-    words = happening(refused)
-    if refused.sender in [peer.name for peer in blocking_misfits(rules, met.state)]:
-        words += f"; {said(reason(Topic.MISFIT, peer=refused.sender))}"
-    warning = Emit(state.role, state.term, words, warning=True)
-    return Decision(met.state.with_peer(view), (warning, *met.effects))
+    if news:
+        view = replace(view, told_refusal=because, told_refusal_at=state.now)
+    state.update_peer(view)
+    if news:
+        words = happening(refused)
+        if view in blocking_misfits(rules, state):
+            words += f"; {said(reason(Topic.MISFIT, peer=refused.sender))}"
+        state.tell(words, warning=True)
+    leader.on_misfit_leader(rules, state, refused)
 
 
 def refusal_to_tell(view: PeerView, because: str, now: Millis) -> bool:
@@ -328,46 +315,48 @@ def refusal_to_tell(view: PeerView, because: str, now: Millis) -> bool:
     return changed and now - view.told_refusal_at >= REFUSAL_QUIET_MS
 
 
-def on_received(rules: Rules, state: State, sender: Name, message: Message) -> Decision:
+def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     if sender not in rules.peers:
-        return Decision(state)
+        return
     match message:
         case Probe(_, sent_at):
             leads = state.term if state.role is Role.LEADER else NO_TERM
-            return Decision(state, (SendDatagram(sender, ProbeReply(sent_at, leads)),))
+            state.do(SendDatagram(sender, ProbeReply(sent_at, leads)))
         case ProbeReply():
-            return candidate.on_probe_reply(rules, state, sender, message)
+            candidate.on_probe_reply(rules, state, sender, message)
         case Goodbye():
-            gone = replace(state.peer(sender), gone=True)
-            return candidate.count_without(rules, state.with_peer(gone))
+            state.update_peer(replace(state.peer(sender), gone=True))
+            candidate.count_without(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
             if view.standing and view.life != life:
                 view = replace(view, standing=after_restart(view.standing))
             view = replace(view, version=version, life=life, agrees=agrees)
-            known = heard(view, state.now)
-            met = leader.on_peer_connected(rules, state.with_peer(known), sender)
-            return met.plus(*pool_config.offer_to(state, sender))
+            state.update_peer(heard(view, state.now))
+            leader.on_peer_connected(rules, state, sender)
+            pool_config.offer_to(state, sender)
         case _:
-            return note_sender(rules, state, sender, message)
+            note_sender(rules, state, sender, message)
 
 
-def note_sender(rules: Rules, state: State, sender: Name, message: Message) -> Decision:
+def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     """Handle a message that proves that the peer is alive. Most carry its PeerState."""
     view, standing = state.peer(sender), peer_state_in(message)
     if not claims_its_own(rules, sender, message):
         if sender in rules.guests:  # It leads or stands by another list: only note that.
-            return Decision(state.with_peer(heard(view, state.now, standing)))
-        return Decision(state)  # A faulty peer claims the term of another member.
+            state.update_peer(heard(view, state.now, standing))
+        return  # Otherwise a faulty peer claims the term of another member.
     if standing is None:
-        view = heard(with_vote(view, message, state.now), state.now)
-        return dispatch_message(rules, state.with_peer(view), sender, message)
-    view, doubt = with_doubt(state, view, standing)
-    state = reassured(rules, state.with_peer(heard(view, state.now, standing)))
-    state = voter.on_indirect_leader(rules, state, standing)
-    news = pool_config.tell_newer(state, sender, standing)
-    met = leader.on_rival_leader(rules, state, sender, standing).plus(*doubt, *news)
-    return met.then(lambda s: dispatch_message(rules, s, sender, message))
+        state.update_peer(heard(with_vote(view, message, state.now), state.now))
+    else:
+        view, doubt = with_doubt(state, view, standing)
+        state.update_peer(heard(view, state.now, standing))
+        shorten_mute(rules, state)
+        voter.on_indirect_leader(rules, state, standing)
+        leader.on_rival_leader(rules, state, sender, standing)
+        state.do(*doubt)
+        pool_config.tell_newer(state, sender, standing)
+    dispatch_message(rules, state, sender, message)
 
 
 def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
@@ -410,37 +399,38 @@ def peer_state_in(message: Message) -> PeerState | None:
             return None
 
 
-def dispatch_message(rules: Rules, state: State, sender: Name, message: Message) -> Decision:
+def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     match message:
         case Alive():
-            return voter.on_alive(rules, state, sender, message)
+            voter.on_alive(rules, state, sender, message)
         case AliveAck():
-            return leader.on_alive_ack(rules, state, sender, message)
+            leader.on_alive_ack(rules, state, sender, message)
         case Leader():
-            return voter.on_leader(state, sender, message)
+            voter.on_leader(state, sender, message)
         case PreVote():
-            return voter.on_prevote(rules, state, sender, message)
+            voter.on_prevote(rules, state, sender, message)
         case PreVoteReply():
-            return candidate.on_prevote_reply(rules, state, sender, message)
+            candidate.on_prevote_reply(rules, state, sender, message)
         case VoteRequest():
-            return voter.on_vote_request(rules, state, sender, message)
+            voter.on_vote_request(rules, state, sender, message)
         case Vote():
-            return candidate.on_vote(rules, state, sender, message)
+            candidate.on_vote(rules, state, sender, message)
         case Refused():
-            return candidate.on_refused(rules, state, sender, message)
+            candidate.on_refused(rules, state, sender, message)
         case Withdraw():
-            return voter.on_withdraw(state, sender, message)
+            voter.on_withdraw(state, sender, message)
         case Resign():
-            return resign.on_resign(rules, state, sender, message)
+            resign.on_resign(rules, state, sender, message)
         case AskHandover():
-            return resign.on_ask_handover(rules, state, sender, message)
+            resign.on_ask_handover(rules, state, sender, message)
         case HoldsConfig():
-            return pool_config.on_holds(state, sender, message)
+            pool_config.on_holds(state, sender, message)
         case ProposesLease():
-            return pool_config.on_proposed_lease(state, message)
+            pool_config.on_proposed_lease(state, message)
         case Report() | OffersConfig() | Hello() | Goodbye() | Probe() | ProbeReply():
-            return Decision(state)
-    assert_never(message)
+            pass
+        case _:
+            assert_never(message)
 
 
 # --- Time: what a Tick does, and when the next one is due ---
@@ -450,59 +440,60 @@ def dispatch_message(rules: Rules, state: State, sender: Name, message: Message)
 # a member that starts, because others may have elected a leader and its connections may be gone. It
 # waits for one lease, even if it hears that the old leadership has ended.
 
-NEVER = Millis(2**62)
+
+def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
+    late = Millis(state.now - tick.due)
+    if late > rules.stall_ms and state.role is not Role.LEADER:
+        on_stall(rules, state, late)
+    controllee.recover(state)
+    report(rules, state)
+    match state.role:
+        case Role.PRE:
+            pass
+        case Role.PASSIVE:
+            tick_passive(rules, state)
+        case Role.ELECTION:
+            candidate.tick_election(rules, state)
+        case Role.LEADER:
+            tick_leader(rules, state)
+        case _:
+            assert_never(state.role)
 
 
-def on_tick(rules: Rules, state: State, tick: Tick) -> Decision:
-    done = stalled(rules, state, Millis(state.now - tick.due))
-    done = done.then(controllee.recover).then(lambda s: report(rules, s))
-    return done.then(lambda s: tick_role(rules, s))
-
-
-def stalled(rules: Rules, state: State, late: Millis) -> Decision:
-    if late <= rules.stall_ms or state.role is Role.LEADER:
-        return Decision(state)
-    state = carry_peers_over(rules, state, late)
+def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
+    carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
         because = f"it was not scheduled for {late / 1000:.1f} s"
-        woken = replace(state, started_at=state.now)
-        patient = wait_again(woken, Millis(state.now + longest_lease(rules, state)))
-        return to_passive(rules, patient, (Cause.LOST_ELECTION, because))
-    return Decision(with_more_patience(rules, state, late))
+        state.started_at = state.now
+        wait_again(state, Millis(state.now + longest_lease(rules, state)))
+        to_passive(rules, state, Cause.LOST_ELECTION, because)
+        return
+    extra = max(0, min(late, rules.lease_ms - state.stalled_ms))
+    state.patience_until = Millis(state.patience_until + extra)
+    state.stalled_ms = Millis(state.stalled_ms + extra)
 
 
-def with_more_patience(rules: Rules, state: State, late: Millis) -> State:
-    extra = min(late, rules.lease_ms - state.stalled_ms)
-    if extra <= 0:
-        return state
-    return replace(
-        state,
-        patience_until=Millis(state.patience_until + extra),
-        stalled_ms=Millis(state.stalled_ms + extra),
-    )
-
-
-def carry_peers_over(rules: Rules, state: State, late: Millis) -> State:
+def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
     """We were away, not the peers: those reached before our delay still count as reached."""
     before = Millis(state.now - late)
-    peers = tuple(
+    state.peers = tuple(
         replace(peer, heard_at=min(state.now, Millis(peer.heard_at + late)))
         if reaches(rules, peer, before)
         else peer
         for peer in state.peers
     )
     # The first lease after the start must be one in which this member ran.
-    return replace(state, peers=peers, started_at=Millis(state.started_at + late))
+    state.started_at = Millis(state.started_at + late)
 
 
-def report(rules: Rules, state: State) -> Decision:
+def report(rules: Rules, state: Draft) -> None:
     """Send a Report to every peer but the leader, which gets our acks."""
     if state.role is Role.LEADER or state.now < state.report_due:
-        return Decision(state)
+        return
     acked = state.leader if state.now - state.heard_at < rules.report_ms else None
     word = Report(standing_of(rules, state, state.now))
-    state = replace(state, report_due=Millis(state.now + report_length(rules, state)))
-    return Decision(state, tuple(Send(peer, word) for peer in rules.peers if peer != acked))
+    state.send([peer for peer in rules.peers if peer != acked], word)
+    state.report_due = Millis(state.now + report_length(rules, state))
 
 
 def report_length(rules: Rules, state: State) -> int:
@@ -512,29 +503,16 @@ def report_length(rules: Rules, state: State) -> int:
     return min(rules.report_ms, max(rules.stall_ms, state.lease_ms // 3))
 
 
-def tick_role(rules: Rules, state: State) -> Decision:
-    match state.role:
-        case Role.PRE:
-            return Decision(state)
-        case Role.PASSIVE:
-            return tick_passive(rules, state)
-        case Role.ELECTION:
-            return candidate.tick_election(rules, state)
-        case Role.LEADER:
-            return tick_leader(rules, state)
-    assert_never(state.role)
-
-
-def tick_passive(rules: Rules, state: State) -> Decision:
+def tick_passive(rules: Rules, state: Draft) -> None:
     if rules.never_leads:
-        return hold.tick(rules, state)
-    if leader_lives(state, state.now):
-        return ask_for_place(rules, state)
-    if state.wanted is None and patience_is_over(rules, state):
-        state = candidate.on_leader_timeout(rules, state)
-    if state.stand_at is None or state.now < state.stand_at:
-        return Decision(state)
-    return candidate.start_candidacy(rules, state)
+        hold.tick(rules, state)
+    elif leader_lives(state, state.now):
+        ask_for_place(rules, state)
+    else:
+        if state.wanted is None and patience_is_over(rules, state):
+            candidate.on_leader_timeout(rules, state)
+        if state.stand_at is not None and state.now >= state.stand_at:
+            candidate.start_candidacy(rules, state)
 
 
 def patience_is_over(rules: Rules, state: State) -> bool:
@@ -559,22 +537,20 @@ def listens_until(rules: Rules, state: State) -> Millis:
     return state.patience_until
 
 
-def ask_for_place(rules: Rules, state: State) -> Decision:
+def ask_for_place(rules: Rules, state: Draft) -> None:
     """The primary asks the leader for a handover; it never starts beside the leader."""
     if rules.primary != rules.me or state.fitness.unready or not could_lead(rules, state):
-        idle = state.ask_at is None and state.spares is None
-        return Decision(state if idle else replace(state, ask_at=None, spares=None))
-    if state.spares is not None:  # Primary since a reload, which never moves the leadership.
-        if state.leader == state.spares:
-            return Decision(state)
-        state = replace(state, spares=None)
+        state.ask_at = state.spares = None
+        return
+    assert state.leader is not None
+    if state.spares == state.leader:
+        return  # Primary since a reload, which never moves the leadership.
+    state.spares = None
     if state.ask_at is None:
-        state = replace(state, ask_at=Millis(state.now + rules.preempt_delay_ms))
-    if state.leader is None or state.ask_at is None or state.now < state.ask_at:
-        return Decision(state)
-    word = AskHandover(state.term, f"the primary {rules.me} is back")
-    again = replace(state, ask_at=Millis(state.now + rules.lease_ms))
-    return Decision(again, (Send(state.leader, word),))
+        state.ask_at = Millis(state.now + rules.preempt_delay_ms)
+    if state.now >= state.ask_at:
+        state.ask_at = Millis(state.now + rules.lease_ms)
+        state.do(Send(state.leader, AskHandover(state.term, f"the primary {rules.me} is back")))
 
 
 def could_lead(rules: Rules, state: State) -> bool:
@@ -587,16 +563,14 @@ def could_lead(rules: Rules, state: State) -> bool:
     return stopped and state.now >= state.mute_until and replica_gate.is_current(rules, state)
 
 
-def tick_leader(rules: Rules, state: State) -> Decision:
+def tick_leader(rules: Rules, state: Draft) -> None:
     if state.record.hold_expired:
-        state = hold.end_expired(state)
-    restarted = controllee.restart(rules, state).then(commands.tick)
-    if state.gate.retry_at is not None:
-        restarted = restarted.then(replica_gate.tick)
-    current = restarted.state.leading
-    if current is None or state.now < current.alive_due:
-        return restarted
-    return restarted.then(lambda s: leader.say_alive(rules, s))
+        hold.end_expired(state)
+    controllee.restart(rules, state)
+    commands.tick(state)
+    replica_gate.tick(state)
+    if state.leading and state.now >= state.leading.alive_due:
+        leader.say_alive(rules, state)
 
 
 def wake_at(own: Rules, state: State) -> Millis:
@@ -620,7 +594,8 @@ def role_instants(rules: Rules, state: State) -> list[Millis]:
         case Role.PASSIVE:
             return [state.report_due, *passive_instants(rules, state)]
         case Role.ELECTION:
-            return [state.report_due, election_instant(rules, state)]
+            assert state.candidacy is not None
+            return [state.report_due, candidate.next_instant(rules, state.candidacy)]
         case Role.LEADER:
             led = state.leading
             assert led is not None
@@ -640,16 +615,6 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
     return [listens_until(rules, state)]
 
 
-def election_instant(rules: Rules, state: State) -> Millis:
-    standing = state.candidacy
-    assert standing is not None
-    if standing.phase is Phase.PROBE:
-        return Millis(standing.since + standing.probes * rules.probe_gap_ms)
-    if standing.phase is Phase.FENCE:
-        return NEVER
-    return next_instant(rules, standing)
-
-
 # --- Reload: a change of the configuration while the member runs ---
 #
 # 1. A reload never moves the leadership and never touches the controllee.
@@ -659,27 +624,16 @@ def election_instant(rules: Rules, state: State) -> Millis:
 # 4. A hook or probe that runs ends under the old rules; the next one follows the new rules.
 
 
-def on_reloaded(rules: Rules, state: State, reloaded: Reloaded) -> Decision:
+def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
     """Apply a reload. `rules` are the old ones; all later steps use the new ones."""
     new = reloaded.rules
     assert (new.me, new.identity) == (rules.me, rules.identity)
-    told = Emit(state.role, state.term, reloaded.because, warning=reloaded.warning)
+    state.tell(reloaded.because, warning=reloaded.warning)
     if new == rules:
-        return Decision(state, (told,))
-    state = replace(keep_current_leader(rules, new, state), report_due=state.now)
-    state, cancelled = commands.check_reloaded(
-        rules, new, commands.hooks_reloaded(rules, new, state)
-    )
-    return Decision(state, (told, *cancelled)).then(lambda s: lead_on(new, s))
-
-
-def keep_current_leader(rules: Rules, new: Rules, state: State) -> State:
-    """A member that becomes the primary by a reload lets the present leader keep its place."""
-    if new.primary != new.me or rules.primary == rules.me or not leader_lives(state, state.now):
-        return state
-    return replace(state, spares=state.leader, ask_at=None)
-
-
-def lead_on(rules: Rules, state: State) -> Decision:
-    """Tell all peers the new lease at once. A narrower margin counts from their acks on."""
-    return say_alive(rules, state) if state.leading else Decision(state)
+        return
+    state.report_due = state.now
+    pool_config.keep_current_leader(rules, new, state)
+    commands.hooks_reloaded(rules, new, state)
+    commands.check_reloaded(rules, new, state)
+    if state.leading:  # Tell the new lease at once. A narrower margin counts from its acks on.
+        leader.say_alive(new, state)

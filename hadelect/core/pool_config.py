@@ -19,7 +19,7 @@ has had its first leader. This is Raft's joint consensus for a single value.
 
 from collections.abc import Iterable
 
-from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Send
+from hadelect.core.effects import Record, Send
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
 from hadelect.core.lease import agreed_lease, majority_until
@@ -27,14 +27,7 @@ from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, 
 from hadelect.core.queries import leader_lives, next_own_term, reached, reaches
 from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.roles import change_role, to_passive
-from hadelect.core.state import (
-    ConfigChange,
-    Decision,
-    LeaseWish,
-    Offer,
-    PeerView,
-    State,
-)
+from hadelect.core.state import ConfigChange, Draft, LeaseWish, Offer, PeerView, State
 from hadelect.core.text import difference, held
 from hadelect.core.vocabulary import (
     LOCK,
@@ -150,73 +143,77 @@ def id_of(config: PoolConfig | None) -> ConfigId:
 # --- Everybody: take a newer value ---
 
 
-def hear_config(own: Rules, state: State, event: Event) -> Decision:
+def hear_config(own: Rules, state: Draft, event: Event) -> None:
     """Take the value in this event if it is newer than ours, before the event is handled."""
     match event:
         case Received(sender, Hello() | OffersConfig() as message) if message.config:
             leads = isinstance(message, Hello) and message.role is Role.LEADER
-            return take(own, state, sender, message.config, leads=leads)
+            on_config(own, state, sender, message.config, leads=leads)
         case PeerRefused(sender, _, Hello() as hello) if hello.config:
             if not difference(own.identity, hello.identity, lists=False):
-                return take(own, state, sender, hello.config, leads=hello.role is Role.LEADER)
-    return Decision(state)
+                on_config(own, state, sender, hello.config, leads=hello.role is Role.LEADER)
 
 
-def take(
-    own: Rules, state: State, sender: Name, config: PoolConfig, *, leads: bool = False
-) -> Decision:
+def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
     """`leads`: the sender is a leader. In mode majority, a leader takes a value from another one
     only: then its own list is out of date, as after a restored backup, and two schedulers run.
     """
-    rules, mine = rules_in_force(own, state), state.record.config
-    has_it = Send(sender, HoldsConfig(config.id))
+    leading, mine = state.leading, state.record.config
     if config.id == id_of(mine):
-        return Decision(state, (has_it,) if state.durable >= state.config_serial else ())
+        if state.durable >= state.config_serial:
+            state.do(Send(sender, HoldsConfig(config.id)))
+        return
     if config.id < id_of(mine) or not is_ours(own, state, sender, config):
-        return Decision(state)
-    leading = state.leading
-    if leading and rules.counts_votes and not leads:
-        return Decision(state)  # An offer that came to nothing, which we make older (`next_offer`).
+        return
+    if leading and own.counts_votes and not leads:
+        return  # An offer that came to nothing, which we make older (`next_offer`).
     if leading and leading.offer and leading.offer.config == config:
-        return Decision(state)  # Our own offer: it counts once all have it.
-    state, dropped = rebased(state, sender, config)
-    new = with_record_config(own, state, config)
-    if rules.counts_votes and may_have_known_others(rules, state):
-        until = state.started_at + promise_length(LONGEST_LEASE_MS)
-        new = replace(new, mute_until=Millis(until))  # As whoever starts without its last promise.
-    gone = [name for name in rules.peers if name not in rules_in_force(own, new).peers]
+        return  # Our own offer: it counts once all have it.
+    take(own, state, sender, config)
+
+
+def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
+    """Put a newer value in force, and confirm it once it is on disk."""
+    old = rules_in_force(own, state)
+    if old.counts_votes and may_have_known_others(old, state):
+        # As whoever starts without its last promise.
+        state.mute_until = Millis(state.started_at + promise_length(LONGEST_LEASE_MS))
+    set_config(own, state, config)
+    new = rules_in_force(own, state)
     # Who is removed may not hear the leader, and hears nobody else from now on.
-    farewell = tuple([Send(name, OffersConfig(config)) for name in gone])
-    taken = Decision(new, (*farewell, Persist(new.record, then=(has_it,)), *dropped))
-    if config.before is None and config.now != settings_of(rules):
-        taken = taken.plus(Emit(state.role, state.term, f"{in_words(config)}, says {sender}"))
-    in_force = rules_in_force(own, new)
-    why = (Cause.LOST_ELECTION, "the pool has another configuration")
-    if new.role is Role.LEADER and (rules.counts_votes or in_force.never_leads):
-        because = "was removed from the pool" if in_force.never_leads else "has an outdated list"
-        why = (Cause.SPLIT_BRAIN, f"it {because}: its controllee dies")
-        return taken.then(lambda s: change_role(in_force, s, Role.PASSIVE, why))
-    is_promoted = in_force.primary == own.me and rules.primary != own.me
-    if is_promoted and leader_lives(state, state.now):  # A change never moves the leadership.
-        taken = replace(taken, state=replace(taken.state, spares=state.leader, ask_at=None))
-    if new.role is Role.ELECTION:
-        return taken.then(lambda s: to_passive(in_force, s, why))
-    return taken
+    state.send([name for name in old.peers if name not in new.peers], OffersConfig(config))
+    state.config_serial = state.persist(state.record, Send(sender, HoldsConfig(config.id)))
+    rebase_change(state, sender, config)
+    if config.before is None and config.now != settings_of(old):
+        state.tell(f"{in_words(config)}, says {sender}")
+    if state.role is Role.LEADER and (new.counts_votes or new.never_leads):
+        why = "was removed from the pool" if new.never_leads else "has an outdated list"
+        change_role(new, state, Role.PASSIVE, Cause.SPLIT_BRAIN, f"it {why}: its controllee dies")
+        return
+    keep_current_leader(old, new, state)
+    if state.role is Role.ELECTION:
+        to_passive(new, state, Cause.LOST_ELECTION, "the pool has another configuration")
 
 
-def rebased(state: State, sender: Name, config: PoolConfig) -> tuple[State, tuple[Answer, ...]]:
+def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
+    """A member that becomes the primary by a change or a reload lets the present leader stay."""
+    if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
+        state.spares, state.ask_at = state.leader, None
+
+
+def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
     """Mode none: this leader changes a list that no longer counts. Only a new lease still fits."""
     leading = state.leading
     change = leading.change if leading else None
     if leading is None or change is None:
-        return state, ()
+        return
     if change.command:
         text = f"not changed: {sender} has a newer list; look at it with `hadelect member list`"
-        answer = Answer(change.command, ok=False, text=text)
-        return replace(state, leading=replace(leading, change=None)), (answer,)
-    settings = replace(config.now, lease_ms=change.settings.lease_ms)
-    change = replace(change, settings=settings)
-    return replace(state, leading=replace(leading, change=change)), ()
+        state.answer(change.command, text, ok=False)
+        state.leading = replace(leading, change=None)
+    else:
+        settings = replace(config.now, lease_ms=change.settings.lease_ms)
+        state.leading = replace(leading, change=replace(change, settings=settings))
 
 
 def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
@@ -243,15 +240,14 @@ def may_have_known_others(rules: Rules, state: State) -> bool:
     return (not rules.peers or rules.elects_itself) and state.record.forgetful
 
 
-def with_record_config(own: Rules, state: State, config: PoolConfig) -> State:
-    """Put it into the record, and know the peers that are in it."""
+def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
+    """Put it into the record, and know the peers that are in it. The caller writes the record."""
     record = with_hold_time(own.me, state.record, config, state.now)
     owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))  # It may be acked meanwhile.
-    state = state.with_record(replace(record, config=config, longest_lease_ms=owed))
-    state = replace(state, config_serial=state.record.serial)
+    state.record = replace(record, config=config, longest_lease_ms=owed)
     if own.replicates and state.replica is None and own.me in config.now.members:
-        state = replace(state, replica=UNKNOWN_YET)  # It was a witness, which has no state.
-    return with_peers(own, state)
+        state.replica = UNKNOWN_YET  # It was a witness, which has no state.
+    update_peers(own, state)
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
@@ -271,18 +267,14 @@ def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
     return Millis(now + hold.length_ms * 6 // 5)
 
 
-def with_peers(own: Rules, state: State) -> State:
-    """Keep what is known of the peers that stay."""
-    known = {peer.name: peer for peer in state.peers}
-    peers = tuple([known.get(name) or PeerView(name) for name in rules_in_force(own, state).peers])
-    return replace(state, peers=peers)
-
-
-def with_guests(own: Rules, state: State) -> State:
-    """Guests come and go with the leader, an offer, and a new file."""
-    if rules_in_force(own, state).peers == tuple([peer.name for peer in state.peers]):
-        return state
-    return with_peers(own, state)
+def update_peers(own: Rules, state: Draft) -> None:
+    """Peers come and go with the list, the leader, an offer and a new file. Keep what is known of
+    those that stay.
+    """
+    names = rules_in_force(own, state).peers
+    if names != tuple([peer.name for peer in state.peers]):
+        known = {peer.name: peer for peer in state.peers}
+        state.peers = tuple([known.get(name) or PeerView(name) for name in names])
 
 
 def in_words(config: PoolConfig) -> str:
@@ -294,12 +286,11 @@ def in_words(config: PoolConfig) -> str:
     return f"list {config.number}{way}: {names}; lease {now.lease_ms / 1000:g} s{hold}"
 
 
-def tell_newer(state: State, sender: Name, standing: PeerState) -> tuple[Send, ...]:
-    """Who knows an older value gets ours."""
+def tell_newer(state: Draft, sender: Name, standing: PeerState) -> None:
+    """A peer that knows an older value gets ours."""
     mine = state.record.config
-    if mine is None or standing.config >= mine.id or not state.peer(sender).agrees:
-        return ()
-    return (Send(sender, OffersConfig(mine)),)
+    if mine is not None and standing.config < mine.id and state.peer(sender).agrees:
+        state.do(Send(sender, OffersConfig(mine)))
 
 
 # --- A file with another lease proposes it ---
@@ -312,63 +303,59 @@ def wish_at_start(found: Record | None, lease_ms: Millis) -> LeaseWish | None:
     return LeaseWish(lease_ms, found.config.now.lease_ms)
 
 
-def with_new_file(own: Rules, state: State, new: Rules) -> State:
+def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
     """A reload: `own` and `new` are the rules of the old and of the new file."""
-    config = state.record.config
     if new.lease_ms == own.lease_ms:
-        return state
-    state = replace(state, record=replace(state.record, file_lease_ms=new.lease_ms))
-    if config is None:
-        return state
-    return replace(state, lease_wish=LeaseWish(new.lease_ms, config.now.lease_ms))
+        return
+    state.record = replace(state.record, file_lease_ms=new.lease_ms)
+    if config := state.record.config:
+        state.lease_wish = LeaseWish(new.lease_ms, config.now.lease_ms)
 
 
-def press_for_lease(own: Rules, state: State, wish: LeaseWish) -> Decision:
+def press_for_lease(own: Rules, state: Draft, wish: LeaseWish) -> None:
     """Tell the leader, until the pool has this lease or another new one."""
     config, leading = state.record.config, state.leading
+    word = ProposesLease(wish.lease_ms, f"HAD_LEASE_DURATION has changed in the file of {own.me}")
     if config is None or config.now.lease_ms != wish.instead_of or wish.lease_ms == wish.instead_of:
-        return Decision(replace(state, lease_wish=None))
-    because = f"HAD_LEASE_DURATION has changed in the file of {own.me}"
-    if leading is not None:
-        if leading.change or config.before or upgrades_first(state.peers):
-            return Decision(state)  # One change after the other.
-        state = replace(state, lease_wish=None)
-        return on_proposed_lease(state, ProposesLease(wish.lease_ms, because))
-    leader = state.leader
-    if leader is None or state.now - wish.told_at < own.heartbeat_ms:
-        return Decision(state)
-    state = replace(state, lease_wish=replace(wish, told_at=state.now))
-    return Decision(state, (Send(leader, ProposesLease(wish.lease_ms, because)),))
+        state.lease_wish = None
+    elif leading is not None:
+        if not (leading.change or config.before or upgrades_first(state.peers)):
+            state.lease_wish = None  # One change after the other: now it is its turn.
+            on_proposed_lease(state, word)
+    elif state.leader is not None and state.now - wish.told_at >= own.heartbeat_ms:
+        state.lease_wish = replace(wish, told_at=state.now)
+        state.do(Send(state.leader, word))
 
 
-def on_proposed_lease(state: State, proposed: ProposesLease) -> Decision:
+def on_proposed_lease(state: Draft, proposed: ProposesLease) -> None:
     leading, config = state.leading, state.record.config
     if leading is None or config is None or leading.change or config.before:
-        return Decision(state)
+        return
     if config.now.lease_ms == proposed.lease_ms or upgrades_first(state.peers):
-        return Decision(state)
+        return
     settings = replace(config.now, lease_ms=proposed.lease_ms)
-    change = ConfigChange(settings, proposed.because)
-    return Decision(replace(state, leading=replace(leading, change=change)))
+    state.leading = replace(leading, change=ConfigChange(settings, proposed.because))
 
 
 # --- An operator changes the members ---
 
 
-def on_change(rules: Rules, state: State, asked: ChangePool) -> Decision:
+def on_change(rules: Rules, state: Draft, asked: ChangePool) -> None:
     """The answer comes when the change is over, or has failed."""
     refusal = change_refusal(rules, state, asked)
     leading, config = state.leading, state.record.config
     if refusal or leading is None or config is None:
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
+        state.answer(asked.id, refusal, ok=False)
+        return
     lease_ms = asked.lease_ms or config.now.lease_ms
     settings = settings_with(config, asked.members, asked.witnesses, lease_ms)
     if asked.dry_run:
         shown = replace(config, number=config.number + 2, now=settings)
-        return Decision(state, (Answer(asked.id, ok=True, text=f"would be {in_words(shown)}"),))
+        state.answer(asked.id, f"would be {in_words(shown)}", ok=True)
+        return
     change = ConfigChange(settings, asked.because, asked.id, asked.force)
-    told = Emit(state.role, state.term, f"changes the members: {asked.because}")
-    return Decision(replace(state, leading=replace(leading, change=change)), (told,))
+    state.leading = replace(leading, change=change)
+    state.tell(f"changes the members: {asked.because}")
 
 
 def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
@@ -416,23 +403,29 @@ def upgrades_first(peers: Iterable[PeerView]) -> str:
 # --- Most members are gone for good ---
 
 
-def on_force(rules: Rules, state: State, asked: ForcePool) -> Decision:
+def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
     """Go on without them. If they live after all, two pools run: the operator vouches."""
     if refusal := force_refusal(rules, state, asked):
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
+        state.answer(asked.id, refusal, ok=False)
+        return
     config = state.record.config or PoolConfig(NO_TERM, 0, settings_of(rules))
     members, witnesses = (
         tuple([name for name in names if name not in asked.lost])
         for names in (config.now.members, config.now.witnesses)
     )
     settings = settings_with(config, members, witnesses, config.now.lease_ms)
-    term = next_own_term(rules, state, state.now)
-    forced = PoolConfig(term, config.number + 1, settings)
-    state = with_record_config(rules, state, forced)
+    forced = PoolConfig(next_own_term(rules, state, state.now), config.number + 1, settings)
+    impose(rules, state, forced)
     said = f"{in_words(forced)}; gone for good: {' '.join(asked.lost)}"
-    told = Emit(state.role, state.term, f"{said}: {asked.because}", warning=True)
-    offers = tuple([Send(peer.name, OffersConfig(forced)) for peer in state.peers])
-    return Decision(state, (Persist(state.record, then=offers), told, Answer(asked.id, True, said)))
+    state.tell(f"{said}: {asked.because}", warning=True)
+    state.answer(asked.id, said, ok=True)
+
+
+def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
+    """Write a value that no leader has offered, then tell all peers."""
+    set_config(rules, state, config)
+    offers = [Send(peer.name, OffersConfig(config)) for peer in state.peers]
+    state.config_serial = state.persist(state.record, *offers)
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
@@ -461,47 +454,40 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
 # --- The leader: offer the next value, take it once enough others have it ---
 
 
-def offer_to(state: State, newcomer: Name) -> tuple[Send, ...]:
+def offer_to(state: Draft, newcomer: Name) -> None:
     """Its connection is new: it has not heard what the leader offers."""
     offer = state.leading.offer if state.leading else None
-    if offer is None or newcomer in offer.holders:
-        return ()
-    return (Send(newcomer, OffersConfig(offer.config)),)
+    if offer is not None and newcomer not in offer.holders:
+        state.do(Send(newcomer, OffersConfig(offer.config)))
 
 
-def on_holds(state: State, sender: Name, held: HoldsConfig) -> Decision:
+def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
     """A peer has this value on its disk."""
     leading = state.leading
     if leading is None or leading.offer is None or held.id != leading.offer.config.id:
-        return Decision(state)
-    offer = leading.offer
-    others = tuple([name for name in offer.holders if name != sender])
-    offer = replace(offer, holders=(*others, sender))
-    return Decision(replace(state, leading=replace(leading, offer=offer)))
+        return
+    others = [name for name in leading.offer.holders if name != sender]
+    state.leading = replace(leading, offer=replace(leading.offer, holders=(*others, sender)))
 
 
-def go_on(own: Rules, state: State) -> Decision:
+def go_on(own: Rules, state: Draft) -> None:
     """The next step of a change; called after every event."""
-    state = with_guests(own, state)
-    if state.lease_wish is None:
-        return settle(own, state)
-    return press_for_lease(own, state, state.lease_wish).then(lambda s: settle(own, s))
-
-
-def settle(own: Rules, state: State) -> Decision:
-    """Only a leader does this."""
+    update_peers(own, state)
+    if state.lease_wish is not None:
+        press_for_lease(own, state, state.lease_wish)
     leading = state.leading
     if leading is None or state.leaving is not None:
-        return Decision(state)
-    if leading.offer is not None and leading.offer.config.id <= id_of(state.record.config):
-        state = replace(state, leading=replace(leading, offer=None))  # Another leader's is newer.
-        return Decision(with_peers(own, state))
+        return
     if leading.offer is None:
-        offered = next_offer(own, state, leading.change)
-        return make_offer(own, state, offered) if offered else Decision(state)
-    if is_accepted(own, state, leading.offer):
-        return adopt(own, state, leading.offer)
-    return offer_again(own, state, leading.offer)
+        if offered := next_offer(own, state, leading.change):
+            make_offer(own, state, offered)
+    elif leading.offer.config.id <= id_of(state.record.config):
+        state.leading = replace(leading, offer=None)  # Another leader's is newer.
+        update_peers(own, state)
+    elif is_accepted(own, state, leading.offer):
+        adopt(own, state, leading.offer)
+    else:
+        offer_again(own, state, leading.offer)
 
 
 def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolConfig | None:
@@ -530,13 +516,11 @@ def is_doubted(state: State, config: PoolConfig) -> bool:
     return any(config.id < theirs and theirs[0] < state.term for theirs in said)
 
 
-def make_offer(own: Rules, state: State, config: PoolConfig) -> Decision:
-    leading = state.leading
-    assert leading is not None
-    offer = Offer(config, since=state.now, told_at=state.now)
-    state = with_peers(own, replace(state, leading=replace(leading, offer=offer)))
-    peers = rules_in_force(own, state).peers
-    return Decision(state, tuple([Send(peer, OffersConfig(config)) for peer in peers]))
+def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
+    assert state.leading is not None
+    state.leading = replace(state.leading, offer=Offer(config, since=state.now, told_at=state.now))
+    update_peers(own, state)
+    state.send(rules_in_force(own, state).peers, OffersConfig(config))
 
 
 def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
@@ -568,42 +552,40 @@ def awaited(own: Rules, offer: Offer) -> list[Name]:
     return [name for name in needed if name != own.me and name not in offer.holders]
 
 
-def adopt(own: Rules, state: State, offer: Offer) -> Decision:
+def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     """Enough others have it: this leader takes it, too."""
-    leading, config = state.leading, offer.config
+    leading, old, config = state.leading, state.record.config, offer.config
     assert leading is not None
-    changed = state.record.config is not None and config.number > state.record.config.number
-    change, is_done = leading.change, changed and config.before is None
+    change = leading.change
+    is_done = old is not None and config.number > old.number and config.before is None
     # Else it has yet to begin: an earlier change has ended first.
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
     if config.now.lease_ms != rules_in_force(own, state).lease_ms:
         leading = replace(leading, alive_due=state.now)  # The new margin needs acks of this lease.
-    hold, was_held = config.hold, state.record.config and state.record.config.hold
-    state = with_record_config(own, replace(state, leading=leading), config)
+    state.leading = leading
+    set_config(own, state, config)
+    hold, was_held = config.hold, old and old.hold
     if hold and hold.length_ms and not was_held and not awaited(own, offer):
         until = Millis(hold.asked_at + hold.length_ms)  # All voters have it, and wait longer.
-        state = replace(state, record=replace(state.record, held_until=until))
-    effects: tuple[Effect, ...] = (Persist(state.record),)
+        state.record = replace(state.record, held_until=until)
+    state.config_serial = state.persist(state.record)
     if is_done:
-        effects += (Emit(state.role, state.term, in_words(config)),)
+        state.tell(in_words(config))
     if over and over.command:
-        effects += (Answer(over.command, ok=True, text=in_words(config)),)
-    return Decision(state, effects)
+        state.answer(over.command, in_words(config), ok=True)
 
 
-def offer_again(own: Rules, state: State, offer: Offer) -> Decision:
+def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
     """Repeat it to those that have not answered. Drop a change that nobody can complete."""
     leading, rules = state.leading, rules_in_force(own, state)
     assert leading is not None
-    if leading.change and offer.config.before and state.now >= patience_until(rules, offer):
-        return withdraw(own, state, offer, leading.change)
-    if state.now - offer.told_at < rules.heartbeat_ms:
-        return Decision(state)
-    again = replace(leading, offer=replace(offer, told_at=state.now))
     missing = [peer for peer in rules.peers if peer not in offer.holders]
-    word = OffersConfig(offer.config)
-    return Decision(replace(state, leading=again), tuple([Send(peer, word) for peer in missing]))
+    if leading.change and offer.config.before and state.now >= patience_until(rules, offer):
+        withdraw(own, state, offer, " ".join(missing))
+    elif state.now - offer.told_at >= rules.heartbeat_ms:
+        state.leading = replace(leading, offer=replace(offer, told_at=state.now))
+        state.send(missing, OffersConfig(offer.config))
 
 
 def patience_until(rules: Rules, offer: Offer) -> Millis:
@@ -612,19 +594,16 @@ def patience_until(rules: Rules, offer: Offer) -> Millis:
     return Millis(offer.since + 2 * rules.lease_ms + mute)
 
 
-def withdraw(own: Rules, state: State, offer: Offer, change: ConfigChange) -> Decision:
+def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     """Offer the old settings again, with a higher number: some may have the new ones on disk."""
     config, leading = state.record.config, state.leading
     assert config is not None
     assert leading is not None
-    rules = rules_in_force(own, state)
-    silent = " ".join([name for name in rules.peers if name not in offer.holders])
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
     if awaited(own, offer):
         why += "; has `hadelect had` been started there?"
-    answer = (Answer(change.command, ok=False, text=why),) if change.command else ()
-    state = replace(state, leading=replace(leading, change=None, offer=None))
-    old = replace(config, term=offer.config.term, number=offer.config.number + 1)
-    offered = make_offer(own, state, old)
-    told = Emit(state.role, state.term, why, warning=True)
-    return Decision(offered.state, (told, *answer, *offered.effects))
+    state.tell(why, warning=True)
+    if leading.change and leading.change.command:
+        state.answer(leading.change.command, why, ok=False)
+    state.leading = replace(leading, change=None)
+    make_offer(own, state, replace(config, term=offer.config.term, number=offer.config.number + 1))

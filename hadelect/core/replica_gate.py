@@ -11,7 +11,7 @@
 from collections.abc import Iterator
 
 from hadelect.core import commands
-from hadelect.core.effects import Cancel, Effect, Emit, Run
+from hadelect.core.effects import Cancel, Run
 from hadelect.core.frozen import replace
 from hadelect.core.queries import (
     best_successor,
@@ -28,7 +28,7 @@ from hadelect.core.queries import (
     turn_of,
 )
 from hadelect.core.replication.events import Told
-from hadelect.core.state import Decision, Gate, LeaderState, PeerView, ResignState, State
+from hadelect.core.state import Draft, Gate, LeaderState, PeerView, ResignState, State
 from hadelect.core.versions import Replica, Version, conflicting, newer, newest
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -45,15 +45,16 @@ from hadelect.core.vocabulary import (
 UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 
 
-def start(rules: Rules, state: State, cause: Cause, old: Name | None = None) -> Decision:
+def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
     """Start the controllee in the present leadership: at once, or when its state is ready."""
     mine = state.replica
     if mine is None or (is_ready(state, mine) and awaited(rules, state, mine) is None):
-        return commands.start(rules, state, cause, old)
-    run = Run(state.errand_serial + 1, CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
-    state = replace(state, gate=Gate(run, state.now), errand_serial=run.id)
-    told = Emit(Role.LEADER, state.term, f"does not start yet: {waits_for(rules, state, mine)}")
-    return Decision(state, (told, run))
+        commands.start(rules, state, cause, old)
+        return
+    run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
+    state.gate = Gate(run, state.now)
+    state.tell(f"does not start yet: {waits_for(rules, state, mine)}")
+    state.do(run)
 
 
 def is_ready(state: State, mine: Replica) -> bool:
@@ -163,23 +164,24 @@ def last_led(state: State) -> Term:
 # --- While the start waits ---
 
 
-def tick(state: State) -> Decision:
+def tick(state: Draft) -> None:
     """Repeat a preparation that failed."""
     gate = state.gate
     if gate.run is None or gate.retry_at is None or state.now < gate.retry_at:
-        return Decision(state)
-    run = replace(gate.run, id=state.errand_serial + 1, term=state.term)
-    state = replace(state, gate=replace(gate, run=run, retry_at=None), errand_serial=run.id)
-    return Decision(state, (run,))
+        return
+    run = replace(gate.run, id=state.next_run_id(), term=state.term)
+    state.gate = replace(gate, run=run, retry_at=None)
+    state.do(run)
 
 
-def dropped(state: State) -> tuple[State, tuple[Effect, ...]]:
+def cancel(state: Draft) -> None:
     """Cancel the request: nobody waits for the state any more."""
     gate = state.gate
     if gate.run is None:
-        return state, ()
-    asked = gate.retry_at is None
-    return replace(state, gate=Gate()), (Cancel(gate.run.id),) if asked else ()
+        return
+    state.gate = Gate()
+    if gate.retry_at is None:
+        state.do(Cancel(gate.run.id))
 
 
 # --- The last copy before Resign ---
@@ -190,15 +192,14 @@ def owes_flush(state: State, leading: LeaderState) -> bool:
     return state.replica is not None and leading.started and not state.gate.flushed
 
 
-def flush(rules: Rules, state: State, leaving: ResignState) -> Decision:
+def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Copy the last state to the successor. Without a link to it, copy to any member: the successor
     may get the state from there.
     """
-    number, to = state.errand_serial + 1, leaving.successor
-    to = None if no_link(rules, state, to) else to
-    run = Run(number, CommandKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
-    gate = Gate(run, state.now, flushed=True)
-    return Decision(replace(state, gate=gate, errand_serial=number), (run,))
+    to = None if no_link(rules, state, leaving.successor) else leaving.successor
+    run = Run(state.next_run_id(), CommandKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
+    state.gate = Gate(run, state.now, flushed=True)
+    state.do(run)
 
 
 # --- Which member could go on with the state ---

@@ -10,10 +10,10 @@
 
 from hadelect.core import commands, replica_gate
 from hadelect.core.candidate import schedule, start_candidacy
-from hadelect.core.effects import Answer, Effect, Emit, Persist, Quit, Send
-from hadelect.core.events import DeathNotice, Drain, Handover, Shutdown
+from hadelect.core.effects import Quit
+from hadelect.core.events import ControlleeChanged, DeathNotice, Drain, Handover, Shutdown
 from hadelect.core.frozen import replace
-from hadelect.core.lease import proves, with_release
+from hadelect.core.lease import proves, release
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
 from hadelect.core.queries import (
     active_promise,
@@ -24,7 +24,7 @@ from hadelect.core.queries import (
     said_by,
 )
 from hadelect.core.roles import change_role, to_passive
-from hadelect.core.state import Candidacy, Decision, Phase, ResignState, State
+from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
 from hadelect.core.text import end_of, happening, held, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
@@ -42,85 +42,85 @@ from hadelect.core.vocabulary import (
 # --- The leader's side ---
 
 
-def begin_resign(rules: Rules, state: State, leaving: ResignState) -> Decision:
+def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin to resign: end the process tree, and send Alive until it is dead."""
     if state.leading is None or state.leaving is not None:
-        return Decision(state)
-    state, unprepared = replica_gate.dropped(replace(state, leaving=leaving, restart_at=None))
+        return
+    state.leaving, state.restart_at = leaving, None
+    replica_gate.cancel(state)
     to = f", in favour of {leaving.successor}" if leaving.successor else ""
-    told = Emit(state.role, state.term, f"stops its controllee{to}: {leaving.because}")
-    return Decision(state, (*unprepared, told)).then(lambda s: commands.stop(rules, s))
+    state.tell(f"stops its controllee{to}: {leaving.because}")
+    commands.stop(rules, state, leaving)
 
 
-def on_tree_dead(rules: Rules, state: State, secret: str) -> Decision:
-    """Our process tree is verified dead."""
+def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    """The process tree of this leadership is verified dead, and it can never start another."""
+    assert state.leading is not None
+    state.leading = replace(state.leading, closed=True)
     leaving = state.leaving
-    assert leaving is not None
-    state = replace(state, leaving=replace(leaving, secret=secret))
-    undone = commands.undo(rules, state, leaving.cause, leaving.successor)
-    return undone.then(lambda s: continue_resign(rules, s))
+    if leaving is None:
+        leaving = ResignState(replica_gate.successor(rules, state), Cause.UNFIT, event.because)
+    state.leaving = replace(leaving, secret=event.secret)
+    commands.undo(rules, state, leaving.cause, leaving.successor)
+    continue_resign(rules, state)
 
 
-def continue_resign(rules: Rules, state: State) -> Decision:
+def continue_resign(rules: Rules, state: Draft) -> None:
     """The next step: wait for HAD_POST_STOP, copy the last state, send Resign."""
-    left, leading = state.leaving, state.leading
-    if left is None or leading is None or not leading.closed:
-        return Decision(state)
+    leaving, leading = state.leaving, state.leading
+    if leaving is None or leading is None or not leading.closed:
+        return
     if commands.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
-        return Decision(state)
+        return
     if replica_gate.owes_flush(state, leading):
-        return replica_gate.flush(rules, state, left)
-    return resign(rules, state, left.secret)
+        replica_gate.flush(rules, state, leaving)
+    else:
+        resign(rules, state, leaving)
 
 
-def resign(rules: Rules, state: State, secret: str) -> Decision:
-    """The tree is dead (or an operator forces this): free the voters."""
-    leaving = state.leaving
-    assert leaving is not None
-    proof = DeathProof(state.term, rules.me, secret)
+def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
+    """The tree is dead (or an operator forces this, without the secret): free the voters."""
+    proof = DeathProof(state.term, rules.me, leaving.secret)
     planned = leaving.cause in PLANNED
-    word = Resign(proof, leaving.successor, leaving.because, planned)
-    sends: tuple[Effect, ...] = tuple(Send(peer, word) for peer in rules.peers)
+    release(state, proof)
+    state.leaving = None
+    state.objected = True  # Do not object to a successor that has no secret and asks for pre-votes.
+    state.hooks = replace(state.hooks, farewell=rules.me if planned else None)
+    change_role(rules, state, Role.PASSIVE, leaving.cause, leaving.because)
+    state.send(rules.peers, Resign(proof, leaving.successor, leaving.because, planned))
     if leaving.command:
         to = leaving.successor or "whoever is fit"
-        text = f"resigned from term {state.term} in favour of {to}"
-        sends += (Answer(leaving.command, ok=True, text=text),)
-    # The old leader must not object to a successor that has no secret and asks for pre-votes.
-    told = replace(state.hooks, farewell=rules.me if planned else None)
-    state = replace(with_release(state, proof), leaving=None, objected=True, hooks=told)
-    return change_role(rules, state, Role.PASSIVE, (leaving.cause, leaving.because), *sends)
+        state.answer(leaving.command, f"resigned from term {state.term} in favour of {to}", ok=True)
 
 
-def on_ask_handover(rules: Rules, state: State, sender: Name, asked: AskHandover) -> Decision:
+def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover) -> None:
     """The primary asks for its place: hand over if it may have it."""
     if state.leading is None or state.leaving or sender != rules.primary:
-        return Decision(state)
+        return
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
-        return Decision(state)
-    if replica_gate.too_old(rules, state, said_by(view)) or replica_gate.no_link(
-        rules, state, sender
-    ):
-        return Decision(state)
-    return begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
+        return
+    if replica_gate.too_old(rules, state, said_by(view)):
+        return
+    if not replica_gate.no_link(rules, state, sender):
+        begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
 
 
 # --- Operators' commands ---
 
 
-def on_handover(rules: Rules, state: State, asked: Handover) -> Decision:
-    refusal = handover_refusal(rules, state, asked)
+def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
     successor = asked.to or replica_gate.successor(rules, state)
-    if refusal:
-        return Decision(state, (Answer(asked.id, ok=False, text=refusal),))
-    if asked.dry_run:
-        text = f"would move from {rules.me} to {successor or 'whoever is fit'}"
-        return Decision(state, (Answer(asked.id, ok=True, text=text),))
     leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id)
-    if state.controllee.state is not ControlleeState.STOP_FAILED:
-        return begin_resign(rules, state, leaving)
-    # Forced: the operator is responsible.
-    return resign(rules, replace(state, leaving=leaving), "")
+    if refusal := handover_refusal(rules, state, asked):
+        state.answer(asked.id, refusal, ok=False)
+    elif asked.dry_run:
+        text = f"would move from {rules.me} to {successor or 'whoever is fit'}"
+        state.answer(asked.id, text, ok=True)
+    elif state.controllee.state is ControlleeState.STOP_FAILED:
+        resign(rules, state, leaving)  # Forced: the operator is responsible.
+    else:
+        begin_resign(rules, state, leaving)
 
 
 def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
@@ -164,46 +164,49 @@ def unfit_peer(rules: Rules, state: State, name: Name) -> str:
 MOST_SAID = 100  # Characters of a reason that are remembered: the record has little room.
 
 
-def on_drain(rules: Rules, state: State, asked: Drain) -> Decision:
+def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
     """The setting is written to disk. A leader hands over first, or refuses if nobody can lead."""
-    if state.leading and asked.drained and not asked.force:
-        successor = replica_gate.successor(rules, state)
-        text = (
-            "it leads, and no other member is reachable, fit and not drained: `hadelect status`"
-            " says why; --force leaves the pool without a leader"
-        )
-        if rules.hold:
-            text = f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
-        if successor is not None:
-            text = replica_gate.handover_refusal(rules, state, successor)
-        if text:
-            return Decision(state, (Answer(asked.id, ok=False, text=text),))
+    leaves = state.leading is not None and asked.drained
+    if leaves and not asked.force and (refusal := drain_refusal(rules, state)):
+        state.answer(asked.id, refusal, ok=False)
+        return
     why = asked.because[:MOST_SAID] if asked.drained else ""
-    record = replace(state.record, drained=asked.drained, drained_because=why)
-    state = state.with_record(record)
-    state = replace(state, report_due=state.now)
-    written = Decision(state, (Persist(state.record),))
+    state.persist(replace(state.record, drained=asked.drained, drained_because=why))
+    state.report_due = state.now
     word = "drained" if asked.drained else "undrained"
-    told = Emit(state.role, state.term, f"{word} by an operator: {asked.because}")
-    if state.leading and asked.drained and state.leaving is None:
+    state.tell(f"{word} by an operator: {asked.because}")
+    if leaves and state.leaving is None:
         successor = replica_gate.successor(rules, state)
         leaving = ResignState(successor, Cause.HANDOVER, f"drained: {asked.because}", asked.id)
-        return written.plus(told).then(lambda s: begin_resign(rules, s, leaving))
-    done = written.plus(told, Answer(asked.id, ok=True, text=f"{rules.me} is {word}"))
-    if state.role is not Role.ELECTION or not asked.drained:
-        return done
-    return done.then(lambda s: to_passive(rules, s, (Cause.LOST_ELECTION, "drained")))
+        begin_resign(rules, state, leaving)
+        return
+    state.answer(asked.id, f"{rules.me} is {word}", ok=True)
+    if state.role is Role.ELECTION and asked.drained:
+        to_passive(rules, state, Cause.LOST_ELECTION, "drained")
 
 
-def on_shutdown(rules: Rules, state: State, asked: Shutdown) -> Decision:
-    state = replace(state, ending=True)
+def drain_refusal(rules: Rules, state: State) -> str:
+    """Why a leader cannot be drained; empty = it can."""
+    if successor := replica_gate.successor(rules, state):
+        return replica_gate.handover_refusal(rules, state, successor)
+    if rules.hold:
+        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+    return (
+        "it leads, and no other member is reachable, fit and not drained: `hadelect status`"
+        " says why; --force leaves the pool without a leader"
+    )
+
+
+def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
+    state.ending = True
     if state.leading:
         successor = replica_gate.successor(rules, state)
-        return begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
-    return to_passive(rules, state, (Cause.SHUTDOWN, asked.because))
+        begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
+    else:
+        to_passive(rules, state, Cause.SHUTDOWN, asked.because)
 
 
-def write_clean_record(rules: Rules, state: State) -> Decision:
+def write_clean_record(rules: Rules, state: Draft) -> None:
     """Write which promise still holds, and until when. Nothing is promised after this record."""
     promise = active_promise(state, state.now)
     record = replace(
@@ -215,52 +218,45 @@ def write_clean_record(rules: Rules, state: State) -> Decision:
         promised_until=promise.until if promise else Millis(0),
         mute_until=Millis(max(0, state.mute_until)),
     )
-    state = state.with_record(record)
-    state = replace(state, quit_serial=state.record.serial)
-    bye = tuple(Send(peer, Goodbye("clean stop")) for peer in rules.peers)
-    return Decision(state, (*bye, Persist(state.record)))
+    state.send(rules.peers, Goodbye("clean stop"))
+    state.quit_serial = state.persist(record)
 
 
-def quit_now(state: State, serial: int, because: str) -> Decision:
+def quit_now(state: Draft, serial: int, because: str) -> None:
     if serial < state.quit_serial:
-        return Decision(state)
-    told: tuple[Effect, ...] = ()
+        return
     if because:
         words = f"the last record was not written ({because}): mute or silent after the restart"
-        told = (Emit(state.role, state.term, words, warning=True),)
-    return Decision(state, (*told, Quit(0)))
+        state.tell(words, warning=True)
+    state.do(Quit(0))
 
 
 # --- The other members' side ---
 
 
-def on_resign(rules: Rules, state: State, sender: Name, word: Resign) -> Decision:
+def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     """A leader itself is believed; a third member is believed only with the secret."""
     proof = word.proof
     if proof.leader != sender and not proves(state, proof):
-        return Decision(state)
-    farewell = proof.leader if word.planned else None
-    state = replace(state, hooks=replace(state.hooks, farewell=farewell))
+        return
+    state.hooks = replace(state.hooks, farewell=proof.leader if word.planned else None)
     because = f"{proof.leader} resigned from term {proof.term}: {word.because}"
     cause = Cause.HANDOVER if word.planned else Cause.RESIGN
-    candidacy = released_candidacy(cause, because, proof)
-    if word.successor == rules.me:
-        return on_proven_end(rules, state, replace(candidacy, named=True), proof, Millis(0))
-    delay = rules.successor_ms if word.successor else Millis(0)
-    return on_proven_end(rules, state, candidacy, proof, delay)
+    named = word.successor == rules.me
+    candidacy = replace(released_candidacy(cause, because, proof), named=named)
+    delay = rules.successor_ms if word.successor and not named else Millis(0)
+    on_proven_end(rules, state, candidacy, proof, delay)
 
 
-def on_notice(rules: Rules, state: State, notice: DeathNotice) -> Decision:
+def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
     """A death notice: only its secret counts, not its sender."""
     proof = notice.proof
     if not proves(state, proof) or Leadership(proof.term, proof.leader) in state.released:
-        return Decision(state)
-    because = happening(notice)
+        return
     if proof.leader in rules.peers:
-        gone = replace(state.peer(proof.leader), gone=True)
-        state = state.with_peer(gone)
-    candidacy = released_candidacy(Cause.NOTICE, because, proof)
-    return on_proven_end(rules, state, candidacy, proof, Millis(0))
+        state.update_peer(replace(state.peer(proof.leader), gone=True))
+    candidacy = released_candidacy(Cause.NOTICE, happening(notice), proof)
+    on_proven_end(rules, state, candidacy, proof, Millis(0))
 
 
 def released_candidacy(cause: Cause, because: str, proof: DeathProof) -> Candidacy:
@@ -271,22 +267,20 @@ def released_candidacy(cause: Cause, because: str, proof: DeathProof) -> Candida
 
 
 def on_proven_end(
-    rules: Rules, state: State, candidacy: Candidacy, proof: DeathProof, delay: Millis
-) -> Decision:
+    rules: Rules, state: Draft, candidacy: Candidacy, proof: DeathProof, delay: Millis
+) -> None:
     """That leadership is over: the most senior fit survivor stands at once."""
     ours = state.promise is not None and state.promise.leader == proof.leader
-    state = with_release(state, proof)
+    release(state, proof)
     freed = ours and state.promise is None
     followed = state.leader and Leadership(state.term, state.leader) in state.released
     if state.role is Role.LEADER or not (freed or followed) or leader_lives(state, state.now):
-        return Decision(state)
+        return
     # A member that waits for a named successor must not object to it either.
-    state = replace(state, leader=None, objected=delay > 0)
-    passive = to_passive(rules, state, (candidacy.cause, candidacy.because))
-    state = schedule(rules, passive.state, candidacy, delay)
+    state.leader, state.objected = None, delay > 0
+    to_passive(rules, state, candidacy.cause, candidacy.because)
+    schedule(rules, state, candidacy, delay)
     if candidacy.named:
-        state = replace(state, stand_at=state.now)
-    planned = Decision(state, passive.effects)
-    if state.role is not Role.PASSIVE or (state.stand_at or 0) > state.now:
-        return planned
-    return planned.then(lambda s: start_candidacy(rules, s))
+        state.stand_at = state.now
+    if state.role is Role.PASSIVE and state.stand_at == state.now:
+        start_candidacy(rules, state)

@@ -6,81 +6,66 @@
 """
 
 from hadelect.core import commands, replica_gate
-from hadelect.core.effects import Answer, Effect, Emit, Send, Stop
-from hadelect.core.frozen import replace
+from hadelect.core.effects import Cancel, Emit, Stop
 from hadelect.core.messages import Withdraw
-from hadelect.core.state import Candidacy, Decision, Gate, Phase, State
-from hadelect.core.vocabulary import Cause, ControlleeState, Millis, Role, Rules
+from hadelect.core.state import Draft, Gate, Phase
+from hadelect.core.vocabulary import Cause, Millis, Role, Rules
 
 # Log a warning if a leader loses the leadership for one of these causes.
 ALARMING = (Cause.LOST_AUTHORITY, Cause.SPLIT_BRAIN, Cause.UNFIT)
 
 
-def change_role(
-    rules: Rules, state: State, role: Role, why: tuple[Cause, str], *effects: Effect
-) -> Decision:
-    """Change the role. `why`: the cause, and the reason in words."""
-    cause, because = why
-    new = replace(state, role=role, since=state.now)
-    door: tuple[Effect, ...] = ()
-    if state.role is Role.LEADER and role is not Role.LEADER:
-        new, door = leave_leader(rules, new, because)
-    if state.role is Role.ELECTION and role is not Role.ELECTION:
+def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, because: str) -> None:
+    was = state.role
+    state.role, state.since = role, state.now
+    if was is Role.LEADER and role is not Role.LEADER:
+        leave_leader(rules, state, because)
+    if was is Role.ELECTION and role is not Role.ELECTION:
         if role is not Role.LEADER:
-            door += withdrawal(rules, state.candidacy)
-            door += commands.cancelled(state.candidacy)
-        new = replace(new, candidacy=None)
-    alarms = state.role is Role.LEADER and cause in ALARMING
-    told = Emit(role, new.term, because, cause, state.role, warning=alarms)
-    return Decision(new, (*door, told, *effects))
+            withdraw(rules, state)
+        state.candidacy = None
+    alarms = was is Role.LEADER and cause in ALARMING
+    state.do(Emit(role, state.term, because, cause, was, warning=alarms))
 
 
-def leave_leader(rules: Rules, state: State, because: str) -> tuple[State, tuple[Effect, ...]]:
+def leave_leader(rules: Rules, state: Draft, because: str) -> None:
     leading = state.leading
-    stop: tuple[Effect, ...] = ()
-    controllee = state.controllee
-    if leading and not leading.closed:
-        stop = (Stop(state.term, kill=True, because=because),)
-        if controllee.state is not ControlleeState.STOP_FAILED:
-            controllee = replace(controllee, state=ControlleeState.STOPPING)
-    state, unchecked = commands.stop_probing(state)
-    state, dropped = commands.dropped(state, commands.OF_A_LEADERSHIP)
-    state, unprepared = replica_gate.dropped(state)
-    ex_leader = replace(
-        state,
-        gate=Gate(),
-        leading=None,
-        leaving=None,
-        leader=None,
-        restart_at=None,
-        exits=(),
-        controllee=controllee,
-        secret_hash=state.secret_hash if leading and leading.closed else "",
-        report_due=state.now,
-        patience_until=Millis(state.now + rules.lease_ms),
-    )
-    if leading and leading.change and leading.change.command:
+    assert leading is not None
+    if not leading.closed:
+        state.do(Stop(state.term, kill=True, because=because))
+        commands.mark_stopping(state)
+        state.secret_hash = ""
+    if leading.change and leading.change.command:
         lost = f"not known: ask `hadelect member list` ({because})"
-        stop += (Answer(leading.change.command, ok=False, text=lost),)
+        state.answer(leading.change.command, lost, ok=False)
     if state.leaving and state.leaving.command:
-        stop += (Answer(state.leaving.command, ok=False, text=f"interrupted: {because}"),)
-    return ex_leader, (*stop, *unchecked, *dropped, *unprepared)
+        state.answer(state.leaving.command, f"interrupted: {because}", ok=False)
+    commands.stop_probing(state)
+    commands.cancel_hooks(state)
+    replica_gate.cancel(state)
+    state.leading = state.leaving = state.leader = state.restart_at = None
+    state.gate, state.exits = Gate(), ()
+    state.report_due = state.now
+    state.patience_until = Millis(state.now + rules.lease_ms)
 
 
-def withdrawal(rules: Rules, candidacy: Candidacy | None) -> tuple[Effect, ...]:
-    if candidacy is None or candidacy.phase is not Phase.VOTE:
-        return ()
-    return tuple(Send(peer, Withdraw(candidacy.term)) for peer in rules.peers)
+def withdraw(rules: Rules, state: Draft) -> None:
+    candidacy = state.candidacy
+    assert candidacy is not None
+    if candidacy.phase is Phase.VOTE:
+        state.send(rules.peers, Withdraw(candidacy.term))
+    if candidacy.fence_id:
+        state.do(Cancel(candidacy.fence_id))
 
 
-def to_passive(rules: Rules, state: State, why: tuple[Cause, str]) -> Decision:
+def to_passive(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
     """Go to PASSIVE, with nothing planned. A member in PASSIVE or PRE keeps its role."""
-    calm = replace(state, wanted=None, stand_at=None)
-    if state.role in (Role.PASSIVE, Role.PRE):
-        return Decision(calm)
-    return change_role(rules, calm, Role.PASSIVE, why)
+    state.wanted = state.stand_at = None
+    if state.role not in (Role.PASSIVE, Role.PRE):
+        change_role(rules, state, Role.PASSIVE, cause, because)
 
 
-def wait_again(state: State, until: Millis) -> State:
+def wait_again(state: Draft, until: Millis) -> None:
     """Wait for a leader until then, and forget the planned candidacy."""
-    return replace(state, wanted=None, stand_at=None, patience_until=until)
+    state.wanted = state.stand_at = None
+    state.patience_until = until

@@ -1,15 +1,16 @@
 """The knowledge and the promises of one member.
 
-The state is frozen and hashable: it can be compared, replayed and searched exhaustively.
+The state is frozen and hashable: it can be compared, replayed and searched exhaustively. Only
+within one step there is a working copy, the Draft, which the handlers change.
 """
 
-from collections.abc import Callable
+from collections.abc import Iterable
 from enum import Enum
 from typing import Self
 
-from hadelect.core.effects import Effect, Record, Run
-from hadelect.core.frozen import dataclass, replace
-from hadelect.core.messages import Controllee, DeathProof, Hello, PeerState
+from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
+from hadelect.core.frozen import Frozen, astuple, dataclass, replace
+from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     NO_TERM,
@@ -26,6 +27,7 @@ from hadelect.core.vocabulary import (
 )
 
 LONG_AGO = Millis(-(10**12))
+NEVER = Millis(2**62)
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,8 +229,7 @@ class Gate:
     flushed: bool = False  # The last copy of this leadership was requested.
 
 
-@dataclass(frozen=True, slots=True)
-class State:
+class State(Frozen):
     now: Millis  # The time of the last step.
     started_at: Millis  # When this run began, plus the time when it was not scheduled.
     role: Role
@@ -281,25 +282,50 @@ class State:
         """The view of `name`. Raises StopIteration if unknown; `step` drops such senders first."""
         return next(peer for peer in self.peers if peer.name == name)
 
-    def with_peer(self, view: PeerView) -> Self:
-        peers = tuple([view if peer.name == view.name else peer for peer in self.peers])
-        return replace(self, peers=peers)
-
-    def with_record(self, record: Record) -> Self:
-        return replace(self, record=replace(record, serial=self.record.serial + 1))
-
 
 @dataclass(frozen=True, slots=True)
 class Decision:
     state: State
     effects: tuple[Effect, ...] = ()
 
-    def then(self, go_on: Callable[[State], "Decision"]) -> "Decision":
-        """Continue with `go_on`; its effects come after the present ones."""
-        if not self.effects:
-            return go_on(self.state)
-        after = go_on(self.state)
-        return Decision(after.state, self.effects + after.effects)
 
-    def plus(self, *effects: Effect) -> "Decision":
-        return Decision(self.state, self.effects + effects) if effects else self
+class Draft(State, frozen=False):
+    """The state while one step changes it, and the effects so far. It never leaves that step.
+
+    A function that takes a Draft may change it; one that takes a State only reads.
+    """
+
+    effects: tuple[Effect, ...] = ()
+
+    @classmethod
+    def of(cls, state: State) -> Self:
+        return cls(*astuple(state))
+
+    def decision(self) -> Decision:
+        return Decision(State(*astuple(self)[:-1]), self.effects)
+
+    def do(self, *effects: Effect) -> None:
+        self.effects += effects
+
+    def send(self, peers: Iterable[Name], message: Message) -> None:
+        self.do(*[Send(peer, message) for peer in peers])
+
+    def tell(self, words: str, *, warning: bool = False) -> None:
+        """A line for log and history."""
+        self.do(Emit(self.role, self.term, words, warning=warning))
+
+    def answer(self, command: int, text: str, *, ok: bool) -> None:
+        self.do(Answer(command, ok, text))
+
+    def persist(self, record: Record, *then: Send) -> int:
+        """Write the record; `then` leaves once it is on disk. Returns the serial of this write."""
+        self.record = replace(record, serial=self.record.serial + 1)
+        self.do(Persist(self.record, then))
+        return self.record.serial
+
+    def update_peer(self, view: PeerView) -> None:
+        self.peers = tuple([view if peer.name == view.name else peer for peer in self.peers])
+
+    def next_run_id(self) -> int:
+        self.errand_serial += 1
+        return self.errand_serial

@@ -18,7 +18,7 @@ from hadelect.core.messages import (
     Report,
     Vote,
 )
-from hadelect.core.state import State
+from hadelect.core.state import Draft, PeerView, State
 from hadelect.core.vocabulary import (
     Arbitration,
     Identity,
@@ -39,6 +39,12 @@ LISTEN = 3180  # How long a member that starts listens: a promise and a stagger.
 
 def hash_of(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
+
+
+def with_peer(state: State, view: PeerView) -> State:
+    draft = Draft.of(state)
+    draft.update_peer(view)
+    return draft.decision().state
 
 
 def rules_of(

@@ -56,6 +56,7 @@ from tests.core.member import (
     rules_of,
     sent,
     standing,
+    with_peer,
 )
 
 NONE = Arbitration.NONE
@@ -456,7 +457,7 @@ def test_who_could_not_lead_is_not_waited_for(said: object) -> None:
     """An unfit, drained, starting or unreachable senior has no turn."""
     member = follower(me=C)
     if said is None:
-        member.state = member.state.with_peer(type(member.state.peers[0])(B))
+        member.state = with_peer(member.state, type(member.state.peers[0])(B))
         member.wait(2900)
     else:
         member.wait(2900)

@@ -49,6 +49,7 @@ from tests.core.member import (
     rules_of,
     say_alive,
     standing,
+    with_peer,
 )
 
 MOVE = "`hadelect handover --to cm2:51450`"
@@ -352,7 +353,7 @@ def test_the_peers() -> None:
     member.feed(Received(B, Report(standing(fit=False))))
     assert "cm2:51450 could not lead: it is not fit" in lines(member)
     nothing = replace(member.state.peer(B), standing=None)
-    member.state = member.state.with_peer(nothing)
+    member.state = with_peer(member.state, nothing)
     assert not any("cm2" in line for line in lines(member))  # Reached; nothing known of it.
 
 

@@ -5,7 +5,11 @@ from functools import cached_property
 
 import pytest
 
+from hadelect.core.events import Tick
 from hadelect.core.frozen import asdict, dataclass, is_frozen, names_of, replace
+from hadelect.core.member import step
+from hadelect.core.state import State
+from tests.core.member import LISTEN, Member, rules_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,3 +70,14 @@ def test_what_it_is_made_of() -> None:
     assert asdict(Line((Point(1),))) == {"ends": (Point(1),)}
     assert is_frozen(Point)
     assert not is_frozen(int)
+
+
+def test_the_working_copy_never_leaves_a_step() -> None:
+    """The state that goes in stays as it is, and the one that comes out is frozen again."""
+    member = Member(rules_of())
+    before, copy, now = member.state, replace(member.state), member.now + LISTEN
+    after = step(member.rules, before, Tick(now), now).state
+    assert before == copy != after
+    assert type(before) is type(after) is State
+    with pytest.raises(AttributeError):
+        after.term = 7

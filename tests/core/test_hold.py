@@ -32,7 +32,19 @@ from hadelect.core.vocabulary import (
     Role,
     Term,
 )
-from tests.core.member import A, B, C, Member, ack, of, reasons, rules_of, say_alive, standing
+from tests.core.member import (
+    A,
+    B,
+    C,
+    Member,
+    ack,
+    of,
+    reasons,
+    rules_of,
+    say_alive,
+    standing,
+    with_peer,
+)
 from tests.core.test_pool_config import agree, agreed, config_of
 
 PAUSE = Hold(A, untouched=True, because="a new slurm.conf", since=1)
@@ -118,6 +130,14 @@ def test_a_pause_stops_the_probe_and_its_end_begins_it_again():
     agree(leader, B, C)
     assert not of(leader.wait(LONGEST_LEASE_MS), Run)
     assert of(resume(leader) + leader.wait(100), Run)
+
+
+def test_a_disable_and_its_end_leave_the_probe_as_it_is():
+    leader = holding(DISABLE, errands=(CommandKind.CHECK,))
+    grace_until = leader.state.check.grace_until
+    leader.wait(100)
+    resume(leader)
+    assert leader.state.check.grace_until == grace_until
 
 
 def test_a_scheduler_that_starts_in_a_pause_is_not_probed():
@@ -259,7 +279,7 @@ def test_a_restart_that_waits_when_the_pause_begins_waits_for_its_end():
 
 def test_a_hold_waits_for_who_knows_none():
     leader = agreed(rules_of(), B, C)
-    leader.state = leader.state.with_peer(replace(leader.state.peer(B), agrees=False))
+    leader.state = with_peer(leader.state, replace(leader.state.peer(B), agrees=False))
     assert "upgrade it first" in refused(leader, HoldPool(1, PAUSE, "why"))
 
 
@@ -418,8 +438,8 @@ def test_the_holder_gives_its_time_back_before_anybody_is_free():
 def test_the_next_leader_ends_a_pause_that_has_run_out():
     leader = agreed(rules_of(), B, C)
     config = held_by(replace(MINUTE, holder=C), A, B, C)
-    leader.state = leader.state.with_record(
-        replace(leader.state.record, config=config, hold_expired=True)
+    leader.state = replace(
+        leader.state, record=replace(leader.state.record, config=config, hold_expired=True)
     )
     leader.wait(1000)
     agree(leader, B)

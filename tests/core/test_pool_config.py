@@ -362,6 +362,12 @@ def test_who_has_the_value_says_so_again():
     assert sent(told, HoldsConfig, B) == [HoldsConfig((Term(64), 1))]
 
 
+def test_a_value_that_is_not_on_disk_yet_is_not_confirmed():
+    follower, word = follower_of(A, B, C), OffersConfig(config_of(A, B, C, number=2))
+    follower.hear(B, word)
+    assert not sent(follower.hear(B, word), HoldsConfig)
+
+
 def test_a_newer_number_of_the_same_list_is_no_news():
     told = follower_of(A, B, C).hear(B, OffersConfig(config_of(A, B, C, term=65)))
     assert reasons(told) == ""
@@ -463,6 +469,15 @@ def test_a_new_lease_that_no_disk_takes_is_given_up():
     while leader.state.leading.change:
         told += leader.wait(200) + ack(leader, B) + ack(leader, C)
     assert of(told, Answer)[0].text == f"not changed: no answer from {B} {C}"
+
+
+def test_a_lease_from_a_file_that_no_disk_takes_is_given_up_in_the_log():
+    leader = agreed(rules_of(), B, C)
+    told = leader.hear(B, ProposesLease(Millis(2000), "its file has changed"))
+    while leader.state.leading.change:
+        told += leader.wait(200) + ack(leader, B) + ack(leader, C)
+    assert "not changed" in reasons(told)
+    assert not of(told, Answer)
 
 
 def backup_of_a_pool_of_one():

@@ -113,7 +113,8 @@ def test_a_core_that_does_more_than_was_recorded_is_found_out() -> None:
     """Where nothing was decided, something now is a difference, too."""
 
     def eager(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
-        return step(rules, state, event, now).plus(Quit(0))
+        decided = step(rules, state, event, now)
+        return Decision(decided.state, (*decided.effects, Quit(0)))
 
     found = differences(recorded().written(), Replay(eager))
     assert found[0] == "recorded: nothing; now: Quit"

@@ -555,6 +555,18 @@ def test_post_stop_that_comes_is_owed_to_what_runs() -> None:
     assert runs(member.feed(gone)) == [CommandKind.POST_STOP]
 
 
+def test_post_stop_that_was_removed_does_not_run() -> None:
+    """It was due when the controllee started."""
+    member = started()
+    ack(member, B)
+    reload(member, errands=(CommandKind.POST_STOP,))
+    reload(member, errands=())
+    member.feed(Handover(1, B, "an upgrade"))
+    told = member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED, asked=True))
+    assert not runs(told)
+    assert member.role() is Role.PASSIVE
+
+
 def test_post_stop_that_comes_to_a_standby_is_not_owed() -> None:
     """Nothing has begun there."""
     member = Member(rules_of(me=B))

@@ -223,8 +223,8 @@ REPLICATION = (
     Mutant(
         "a start that finds no state is a crash of the scheduler",
         "core/controllee.py",
-        "    if event.lacks_state and not leading.lacked:\n",
-        "    if False:\n",
+        "    elif event.lacks_state and not leading.lacked:\n",
+        "    elif False:\n",
         "its member stays away for six minutes though its state is whole beside it",
         test("core/test_replica_gate.py::test_a_start_that_finds_no_state_has_it_brought_back"),
     ),

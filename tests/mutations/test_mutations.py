@@ -64,10 +64,16 @@ def test_without_a_fault_the_aimed_days_are_good() -> None:
     assert done.returncode == 0, f"{done.stdout[-3000:]}\n{done.stderr[-2000:]}"
 
 
-def test_every_fault_can_be_planted() -> None:
-    """Its text stands exactly once in the code: who moves a guard moves it in the list."""
+def test_every_fault_can_be_planted(tmp_path: Path) -> None:
+    """Its text stands exactly once in the code, and the result is a program: any catcher would fail
+    by a syntax error or an unknown name, and prove nothing.
+    """
     for mutant in MUTANTS:
-        mutated(mutant)
+        (tmp_path / f"{mutant.name.replace('/', ' ')}.py").write_text(mutated(mutant))
+    lint = [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select=F821"]
+    lint += ["--target-version=py311", str(tmp_path)]
+    done = subprocess.run(lint, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_the_list_is_long_enough() -> None:

@@ -23,7 +23,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client
 from hadelect.runtime.replication_client import ClientDeps, ReplicationClient, put_told
 from hadelect.runtime.telemetry.metrics import ReplicaMetrics
-from tests.core.member import A, B, C, leader_of, rules_of
+from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 
 RULES = replace(rules_of(), replicates=True)
 DIGEST = "ab" * 32
@@ -332,5 +332,5 @@ def test_who_is_told_of() -> None:
     assert put_told(told_of(RULES, heard)) == pb.Told(leader=B, term=65)
     silent = replace(followed, patience_until=Millis(state.now))
     assert put_told(told_of(RULES, silent)) == pb.Told(leader=B, term=65)  # We may be cut off.
-    among_us = silent.with_peer(replace(silent.peer(Name(C)), heard_at=silent.now))
+    among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
     assert put_told(told_of(RULES, among_us)) == pb.Told(term=65)

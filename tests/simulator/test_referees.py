@@ -182,7 +182,7 @@ def test_a_start_by_a_member_that_does_not_lead() -> None:
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         decided = member.step(rules, state, event, now)
         if isinstance(event, Tick) and state.role is Role.PASSIVE and rules.me == "cm3":
-            return decided.plus(Start(Term(66), Millis(now + 9000)))
+            return Decision(decided.state, (*decided.effects, Start(Term(66), Millis(now + 9000))))
         return decided
 
     world = world_of(core=Core(step=step))
@@ -237,7 +237,7 @@ def resigns_of_its_own(rules: Rules, state: State, event: Event, now: Millis) ->
     decided = member.step(rules, state, event, now)
     if isinstance(event, Tick) and state.role is Role.LEADER and now > state.since + 20_000:
         stopped = Stop(state.term, kill=True, because="a whim")
-        return decided.plus(stopped)
+        return Decision(decided.state, (*decided.effects, stopped))
     return decided
 
 
@@ -252,7 +252,10 @@ def restarts_on_a_standbys_death(rules: Rules, state: State, event: Event, now: 
     decided = member.step(rules, state, event, now)
     peers = [peer for peer in state.peers if now - peer.heard_at > 2 * rules.lease_ms]
     if state.role is Role.LEADER and peers and not isinstance(event, ControlleeChanged):
-        return decided.plus(Stop(state.term, kill=True, because="a peer is silent"))
+        return Decision(
+            decided.state,
+            (*decided.effects, Stop(state.term, kill=True, because="a peer is silent")),
+        )
     return decided
 
 

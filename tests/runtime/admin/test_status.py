@@ -29,6 +29,7 @@ from hadelect.runtime.admin.status import (
     status_dict,
     status_of,
 )
+from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe
 
 A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
@@ -58,7 +59,7 @@ def follower() -> State:
     state = boot(RULES, None, False, Millis(50_000)).state
     heard = replace(state.peer(A), heard_at=Millis(NOW - 200), standing=LEADS, version="0.2.0")
     return replace(
-        state.with_peer(heard),
+        with_peer(state, heard),
         role=Role.PASSIVE,
         term=Term(64),
         leader=A,
@@ -143,7 +144,7 @@ def test_the_probe_of_the_member_that_answers(check: Check, told: str) -> None:
 def test_what_differs_is_a_warning() -> None:
     """Configuration, version, refusals, and those of our own configuration."""
     state = follower()
-    state = state.with_peer(replace(state.peer(C), refused_because="HAD_POOL is 'x' here"))
+    state = with_peer(state, replace(state.peer(C), refused_because="HAD_POOL is 'x' here"))
     warnings = status_of(FACTS, {A: "0ther"}, state, NOW).warnings
     assert list(warnings) == [
         "a warning of the configuration",
@@ -180,7 +181,7 @@ def test_two_leaders_are_two() -> None:
     """Nothing is bent to agree: both are named."""
     state = follower()
     also = replace(LEADS, leader=C)
-    state = state.with_peer(replace(state.peer(C), heard_at=NOW, standing=also))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, standing=also))
     warnings = status_of(FACTS, {}, state, NOW).warnings
     assert "2 members say that they lead: cm1:1, cm3:1" in warnings
 
@@ -190,7 +191,7 @@ def test_nobody_fit_is_said() -> None:
     state = boot(RULES, None, False, NOW).state
     warnings = status_of(FACTS, {}, state, NOW).warnings
     assert "no leader: no member that is reachable is fit and undrained" in warnings
-    state = state.with_peer(replace(state.peer(A), refused_because="HAD_POOL is 'x' here"))
+    state = with_peer(state, replace(state.peer(A), refused_because="HAD_POOL is 'x' here"))
     assert not any("no leader" in text for text in status_of(FACTS, {}, state, NOW).warnings)
 
 
@@ -200,7 +201,7 @@ THEIRS = Replica(Version(Term(64), 5, "ef"), None, ready=True)
 
 def replicating(own: Replica, theirs: Replica | None) -> State:
     state = replace(follower(), replica=own, replica_at=NOW, now=NOW)
-    return state.with_peer(replace(state.peer(A), standing=replace(LEADS, replica=theirs)))
+    return with_peer(state, replace(state.peer(A), standing=replace(LEADS, replica=theirs)))
 
 
 def test_copies_of_the_state() -> None:
@@ -261,7 +262,7 @@ def test_replication_daemons_that_cannot_talk() -> None:
 def test_another_configuration_is_said_once() -> None:
     """The member that differs names itself, as the others do."""
     state = follower()
-    state = state.with_peer(replace(state.peer(C), heard_at=NOW))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW))
     warnings = status_of(FACTS, {A: "0ther", C: "0ther"}, state, NOW).warnings
     (said,) = (text for text in warnings if "another configuration" in text)
     assert said.startswith(f"{B} (c0ffee) has another configuration than {A}, {C} (0ther)")

@@ -14,7 +14,7 @@ from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
 from hadelect.runtime.telemetry.metrics import Metrics
-from tests.core.member import Member, leader_of, rules_of, standing
+from tests.core.member import Member, leader_of, rules_of, standing, with_peer
 from tests.runtime.admin.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
 
 # All of the contract, but for those of the replication.
@@ -95,7 +95,7 @@ def test_a_standby_alone_sees_two_leaders_and_a_stuck_tree() -> None:
     state = follower()
     stuck = Controllee("NEGOTIATOR", ControlleeState.STOP_FAILED)
     also = replace(LEADS, leader=C, controllee=stuck)
-    state = state.with_peer(replace(state.peer(C), heard_at=NOW, standing=also))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, standing=also))
     text = full().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_leaders_seen") == 2
     assert value(text, f'hadelect_peer_stop_failed{{peer="{C}"}}') == 1
@@ -107,7 +107,7 @@ def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
     """Not as old as they were when their members said it."""
     state = replace(follower(), replica=THEIRS, replica_at=NOW)
     copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
-    state = state.with_peer(replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=copied))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=copied))
     text = full().text(RULES, state, Millis(NOW + 700)).decode()
     assert value(text, "hadelect_replica_lag_seconds") == 0.7
     assert value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}') == 0.8
@@ -175,7 +175,7 @@ def test_replication_daemons_that_cannot_talk() -> None:
 
     def shown(ours: Replica, theirs: Replica) -> float:
         peer = replace(reached, standing=replace(LEADS, role=Role.PASSIVE, replica=theirs))
-        told = replace(state.with_peer(peer), replica=ours)
+        told = replace(with_peer(state, peer), replica=ours)
         return value(full().text(RULES, told, NOW).decode(), name)
 
     assert shown(THEIRS, THEIRS) == 0
