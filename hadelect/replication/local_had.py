@@ -30,7 +30,7 @@ from hadelect.runtime.net.fields import (
     take_version,
     text,
 )
-from hadelect.runtime.net.session import STREAM_ERRORS
+from hadelect.runtime.net.transport import STREAM_ERRORS
 
 HEARTBEAT_SECONDS = 0.8  # The longest time between two messages to HAD.
 LAST_WRITE_SECONDS = 0.3

@@ -24,9 +24,14 @@ from hadelect.replication import wire
 from hadelect.replication.wire import NONCE, PROTOCOL, Envelope, Greeting
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.fields import ProtocolError
-from hadelect.runtime.net.session import STREAM_ERRORS, HandshakeLimit, StreamEnded, reason
 from hadelect.runtime.net.tls import Credentials, admits
-from hadelect.runtime.net.transport import AddressBook, Options, Unresolvable
+from hadelect.runtime.net.transport import (
+    AddressBook,
+    HandshakeLimit,
+    Options,
+    StreamEnded,
+    Unresolvable,
+)
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
@@ -214,21 +219,7 @@ def transcript(greetings: tuple[bytes, bytes]) -> bytes:
 
 async def read_word(stream: Any) -> Envelope:
     """Raises StreamEnded, ProtocolError."""
-    try:
-        data = await stream.read()
-    except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
-    if not isinstance(data, bytes):
-        raise StreamEnded("the peer ended the stream")
-    return wire.open_word(data)
-
-
-async def write_word(stream: Any, data: bytes) -> None:
-    """Raises StreamEnded."""
-    try:
-        await stream.write(data)
-    except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
+    return wire.open_word(await transport.read(stream))
 
 
 class PeerStream:
@@ -300,7 +291,7 @@ class PeerStream:
             assert advert is not None
             data = self._sealer.word(wire.put_advert(advert), self._transcript, number)
             number += 1
-            await write_word(self._stream, data)
+            await transport.write(self._stream, data)
 
 
 # --- The streams to all peers: one per pair; the member of lower priority dials ---
@@ -486,14 +477,14 @@ class Peers:
         mine = self._greeting()
         try:
             async with asyncio.timeout(min(GREETING_SECONDS, self._local.connection_timeout)):
-                await write_word(call, self._sealer.word(mine, b"", 0))
+                await transport.write(call, self._sealer.word(mine, b"", 0))
                 opened = await read_word(call)
             greeting = self._verify_greeting(opened, where)
             if opened.sender != link.name:
                 why = f"{opened.sender} answers at {where}; correct REPLICATION_LIST or DNS"
                 raise Unreachable(why)
             stream = transcript((mine, opened.said))
-            await write_word(call, self._sealer.word(b"", stream, 0))
+            await transport.write(call, self._sealer.word(b"", stream, 0))
         except TimeoutError:
             self._book.unanswered(link.name)
             raise Unreachable(f"no answer from {where}") from None
@@ -542,7 +533,7 @@ class Peers:
         opened = await read_word(context)
         if opened.protocol == PROTOCOL:
             wire.take_greeting(opened.said)
-        await write_word(context, self._sealer.word(mine, b"", 0))
+        await transport.write(context, self._sealer.word(mine, b"", 0))
         return mine, opened
 
     async def _check_proof(

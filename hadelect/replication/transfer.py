@@ -26,8 +26,7 @@ from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.store import Store
 from hadelect.runtime.net.fields import ProtocolError, put_version, take_version
-from hadelect.runtime.net.session import STREAM_ERRORS, reason
-from hadelect.runtime.net.transport import Unresolvable
+from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #

@@ -49,8 +49,9 @@ from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
 from hadelect.runtime.lock_file import lock_port
 from hadelect.runtime.membership import difference, file_of, own_rules
 from hadelect.runtime.net import ports, tls
-from hadelect.runtime.net.peers import LocalMember, Peers
+from hadelect.runtime.net.peers import Peers
 from hadelect.runtime.net.ports import Datagrams, PortError, add_socket
+from hadelect.runtime.net.session import LocalMember
 from hadelect.runtime.net.transport import (
     AddressBook,
     Lookup,
@@ -132,8 +133,11 @@ class Member:
         addresses = prepared.membership.addresses
         self.book = AddressBook(addresses, Resolver(around.look), self._addresses_changed)
         timeout = prepared.config.connection_timeout
-        ours = LocalMember(rules, wire, self._our_hello, timeout, prepared.tls, self.metrics)
-        self.peers = Peers(ours, self.book, self)
+        self.peers = Peers(
+            LocalMember(
+                rules, wire, self._our_hello, timeout, prepared.tls, self.metrics, self.book, self
+            )
+        )
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         config = prepared.config
         said = prepared.membership.warning  # `_file_differs` says it as long as it is true.

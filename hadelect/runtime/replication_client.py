@@ -45,7 +45,7 @@ from hadelect.runtime.net.fields import (
     take_replica,
     words,
 )
-from hadelect.runtime.net.session import STREAM_ERRORS, reason
+from hadelect.runtime.net.transport import STREAM_ERRORS, reason
 
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1

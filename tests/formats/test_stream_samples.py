@@ -24,7 +24,7 @@ from hadelect.replication.peers import (
     read_word,
     transcript,
 )
-from hadelect.runtime.net.session import StreamEnded
+from hadelect.runtime.net.transport import StreamEnded
 from hadelect.runtime.net.wire import Wire
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked

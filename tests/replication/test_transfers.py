@@ -26,7 +26,7 @@ from hadelect.replication.peers import (
     transcript,
 )
 from hadelect.replication.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
-from hadelect.runtime.net.session import StreamEnded
+from hadelect.runtime.net.transport import StreamEnded
 from tests.certificates import certify
 from tests.replication.daemons import Had, Running, Settings, pool, until
 from tests.runtime.test_reload import written

@@ -431,14 +431,14 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
         leader = await led(pool)
         before = [facts(running) for running in pool]
         peer = leader.member.rules.peers[0]
-        session = leader.member.peers.session(peer)
+        session = leader.member.peers.link(peer).session
         for path, content in ((old.ca, both), (old.cert, new.cert.read_bytes()),
                               (old.key, new.key.read_bytes())):  # fmt: skip
             path.write_bytes(content)
         for running in pool:
             reply = await asked(running)
             assert reply.ok, reply.problems
-        assert leader.member.peers.session(peer) is session
+        assert leader.member.peers.link(peer).session is session
         client = grpc.ssl_channel_credentials(
             new.ca.read_bytes(), new.key.read_bytes(), new.cert.read_bytes()
         )
@@ -446,7 +446,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
         assert session is not None
         session.end("so that it is made anew")
-        await until(lambda: leader.member.peers.session(peer) not in (None, session))
+        await until(lambda: leader.member.peers.link(peer).session not in (None, session))
         assert [facts(running) for running in pool] == before
 
 

@@ -44,9 +44,8 @@ from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.session import reason
 from hadelect.runtime.net.tls import Credentials, admits
-from hadelect.runtime.net.transport import AddressBook, Unresolvable
+from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
 from hadelect.runtime.net.wire import PROTOCOL, Wire
 from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
 from hadelect.runtime.telemetry.history import Busy, HistoryReader

@@ -25,8 +25,7 @@ from hadelect.runtime.admin.control import CommandDeps
 from hadelect.runtime.admin.status import leads_or_follows
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.session import reason
-from hadelect.runtime.net.transport import Unresolvable
+from hadelect.runtime.net.transport import Unresolvable, reason
 from hadelect.runtime.telemetry.history import Busy, Excerpt, HistoryReader, entry_of
 
 DAY = 86_400.0

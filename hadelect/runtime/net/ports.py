@@ -25,7 +25,7 @@ from hadelect.core.events import DeathNotice, Received
 from hadelect.core.frozen import dataclass
 from hadelect.core.messages import DeathProof, Probe, ProbeReply
 from hadelect.core.vocabulary import Millis, Name, Rules, Term, public_name
-from hadelect.runtime.net.peers import StreamListener
+from hadelect.runtime.net.session import StreamListener
 from hadelect.runtime.net.tls import Credentials
 from hadelect.runtime.net.transport import AddressBook, lookup
 from hadelect.runtime.telemetry.metrics import Metrics

@@ -1,30 +1,60 @@
-"""One stream between two members: the Hellos, its queue, and its life after the Hellos."""
+"""One stream between two members: the check of its Hello, its queue, reading and writing.
+
+peers.py decides when a stream begins and ends.
+"""
 
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
-from typing import Protocol
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Protocol
 
-import grpc
-import grpc.aio
-
+from hadelect.core.events import Event, PeerRefused
 from hadelect.core.messages import Alive, Hello, Message, Report
 from hadelect.core.text import misfit, stranger
-from hadelect.core.vocabulary import Name, public_name
+from hadelect.core.vocabulary import Name, Rules, public_name
+from hadelect.runtime.net import transport
 from hadelect.runtime.net.decoding import Unheard
 from hadelect.runtime.net.fields import ProtocolError
+from hadelect.runtime.net.tls import Credentials
+from hadelect.runtime.net.transport import STREAM_ERRORS, AddressBook, StreamEnded
 from hadelect.runtime.net.wire import PROTOCOL, Opened, Wire, identity_digest
+from hadelect.runtime.telemetry.log import RateLimited, and_more
 from hadelect.runtime.telemetry.metrics import Metrics
+
+
+class StreamListener(Protocol):
+    """Takes the events and log lines that the streams produce."""
+
+    def hear(self, event: Event) -> None: ...
+    def note(self, text: str, *, warning: bool = False) -> None: ...
+
+
+@dataclass(slots=True)
+class LocalMember:
+    """What every connection needs of this member. Only `Peers` changes it."""
+
+    rules: Rules
+    wire: Wire
+    hello: Callable[[], Hello]  # With the present role and the agreed configuration.
+    connection_timeout: float
+    tls: Credentials | None
+    metrics: Metrics
+    book: AddressBook
+    listener: StreamListener
+    is_closing: bool = False
+
 
 # --- Whether a member that sends a Hello may take part; a refusal names both values ---
 #
-# Law: a Hello is refused only for the pool's safety (another identity, our own name, another
-#      protocol). The refused member still gets our Hello, so that it can tell its own operator the
-#      same.
+# Law 1: a Hello is refused only for the pool's safety (another identity, our own name, another
+#        protocol). The refused member still gets our Hello, so that it can tell its own operator
+#        the same.
+# Law 2: the core is told of each refusal if the peer is in HAD_LIST, otherwise once per reason.
 
 CALLERS_KEPT = 64
+REFUSALS_KEPT = 256
 
 
 class HandshakeRefused(Exception):
@@ -38,14 +68,17 @@ class HandshakeRefused(Exception):
 
 
 class Handshake:
-    """Checks the Hello that begins every stream."""
+    """Checks the Hello that begins every stream, and reports refusals."""
 
-    def __init__(self, me: Name, wire: Wire, ours: Callable[[], Hello]) -> None:
-        """`ours`: the Hello that this member sends now."""
-        self._me = me
-        self._wire = wire
-        self._ours = ours
-        self._callers: set[Name] = set()
+    def __init__(self, local: LocalMember) -> None:
+        self._local = local
+        self._callers: set[Name] = set()  # Refused, and not in HAD_LIST.
+        self._reported: dict[Name, str] = {}  # The last reason for each name that HAD_LIST lacks.
+        self._report_seldom = RateLimited(self._report_unlisted)
+
+    async def send_hello(self, stream: Any) -> None:
+        """Raises StreamEnded."""
+        await transport.write(stream, self._local.wire.encode(self._local.hello()))
 
     def judge(self, opened: Opened, address: str) -> Hello:
         """Return the Hello of a peer that may take part. Raises HandshakeRefused, ProtocolError.
@@ -60,23 +93,22 @@ class Handshake:
             raise HandshakeRefused(opened.sender, because, hello)
         return hello
 
-    def as_listed(self, name: Name, refused: HandshakeRefused) -> HandshakeRefused:
-        """Return the refusal under the name that HAD_LIST has for the peer.
+    def refuse_dialled(self, name: Name, error: HandshakeRefused) -> None:
+        """Report the refusal of the peer that we dialled as `name`.
 
-        We dialled `name`, but the peer gave a name that HAD_LIST lacks: its own list may say
-        localhost, ours 127.0.0.1. If the peer also calls us, it belongs to this pool, is up, and
-        might lead.
+        It may give a name that HAD_LIST lacks: its own list may say localhost, ours 127.0.0.1. If
+        it also calls us, it belongs to this pool, is up, and might lead: it is reported as `name`.
         """
-        if refused.sender not in self._callers:
-            return refused  # It may belong to another pool.
-        return HandshakeRefused(name, refused.because, refused.hello)
+        is_ours = error.sender in self._callers
+        self._report(HandshakeRefused(name, error.because, error.hello) if is_ours else error)
 
-    def called(self, refused: HandshakeRefused) -> None:
-        """Remember a refused caller that HAD_LIST lacks: its own HAD_LIST names this member."""
+    def refuse_caller(self, error: HandshakeRefused) -> None:
+        """Report the refusal of a caller. Its own HAD_LIST names this member."""
         if len(self._callers) >= CALLERS_KEPT:
             self._callers.clear()
-        if refused.hello and not self._wire.knows(refused.sender):
-            self._callers.add(refused.sender)
+        if error.hello and not self._local.wire.knows(error.sender):
+            self._callers.add(error.sender)
+        self._report(error)
 
     def _objection(self, opened: Opened, hello: Hello, address: str) -> str:
         sender = opened.sender
@@ -85,52 +117,36 @@ class Handshake:
                 f"it speaks protocol {opened.protocol} (version {hello.version}), we speak"
                 f" {PROTOCOL}; install the same release on both"
             )
-        if sender == self._me:
-            if hello.life == self._ours().life:
+        if sender == self._local.rules.me:
+            if hello.life == self._local.hello().life:
                 return f"{address} leads back to this very daemon; correct HAD_LIST or the resolver"
             return f"another HAD runs under my name at {address}; stop one of the two"
-        if differs := misfit(self._ours(), hello):
+        if differs := misfit(self._local.hello(), hello):
             return differs
         digest = identity_digest(hello.identity)
         if opened.identity_digest != digest or opened.pool != hello.identity.pool:
             return "its envelope does not fit the identity in its Hello"
-        return "" if self._wire.knows(sender) else stranger(sender)
+        return "" if self._local.wire.knows(sender) else stranger(sender)
 
+    def _report(self, error: HandshakeRefused) -> None:
+        self._local.metrics.message("Hello", "in", "refused")
+        if error.sender in self._local.rules.others:
+            # Tell the core each time: mode none must know that a peer is reachable but refused.
+            self._local.listener.hear(PeerRefused(error.sender, error.because, error.hello))
+            return
+        if error.hello and error.hello.config:  # It may know that we belong to its pool.
+            self._local.listener.hear(PeerRefused(error.sender, "", error.hello))
+            if self._local.wire.knows(error.sender):
+                return
+        if self._reported.get(error.sender) == error.because:
+            return
+        if len(self._reported) >= REFUSALS_KEPT:
+            self._reported.clear()
+        self._reported[error.sender] = error.because
+        self._report_seldom(error)
 
-# --- Callers that have not sent a Hello yet: silent ones must not block others ---
-
-AT_ONCE = 64
-OF_ONE_ADDRESS = 16  # Enough for a whole pool on one host, twice.
-
-
-class HandshakeLimit:
-    """Limits the number of callers that wait, in all and per address.
-
-    One too many replaces the caller that has waited longest, of that address or of all.
-    """
-
-    def __init__(self) -> None:
-        self._waiting: dict[asyncio.Timeout, str] = {}  # The oldest first.
-
-    @asynccontextmanager
-    async def within(self, seconds: float, address: str) -> AsyncIterator[None]:
-        """Limit one exchange of Hellos. Raises TimeoutError: too slow, or its place was needed."""
-        async with asyncio.timeout(seconds) as limit:
-            same = [other for other, its in self._waiting.items() if its == address]
-            if len(same) >= OF_ONE_ADDRESS:
-                self._drop(same[0])
-            elif len(self._waiting) >= AT_ONCE:
-                self._drop(next(iter(self._waiting)))
-            self._waiting[limit] = address
-            try:
-                yield
-            finally:
-                self._waiting.pop(limit, None)
-
-    def _drop(self, waiting: asyncio.Timeout) -> None:
-        del self._waiting[waiting]
-        if not waiting.expired():
-            waiting.reschedule(0)
+    def _report_unlisted(self, error: HandshakeRefused, left_out: int) -> None:
+        self._local.listener.hear(PeerRefused(error.sender, and_more(error.because, left_out)))
 
 
 # --- The queue of messages to one peer ---
@@ -180,87 +196,18 @@ class Outbox:
 # --- One stream between two members, from the first message after the Hellos to its end ---
 #
 # Law 1: either side or `end` can end the stream. In every case `converse` returns the reason.
-# Law 2: a stream on which nothing was heard for a lease is ended at the second check, so that a
-#        pause of this process does not count as silence of the peer.
-# Law 3: an invalid message from the peer ends the stream and is counted; its error stays in this
+# Law 2: an invalid message from the peer ends the stream and is counted; its error stays in this
 #        file.
 
 FLUSH_SECONDS = 0.3
 
-# gRPC raises these when a stream has ended, for whatever reason.
-STREAM_ERRORS = (
-    grpc.RpcError,
-    grpc.aio.BaseError,
-    grpc.aio.UsageError,
-    asyncio.InvalidStateError,
-)
-
-
-class Stream(Protocol):
-    """Either side of a gRPC stream of bytes."""
-
-    async def read(self) -> object: ...
-    async def write(self, message: bytes, /) -> None: ...
-
-
-class HalfClosable(Protocol):
-    """The side that dialled can announce that it will send nothing more."""
-
-    async def done_writing(self) -> None: ...
-
-
-class StreamEnded(Exception):
-    """The other side ended the stream, or the connection is gone."""
-
-
-def reason(error: BaseException) -> str:
-    """Why a stream or a call failed, in few words for an administrator."""
-    if isinstance(error, grpc.aio.AioRpcError):
-        details = error.details() or ""
-        if "Internal error from Core" in details:  # gRPC's own text.
-            return "the connection broke"
-        if error.code() is grpc.StatusCode.UNAVAILABLE and details:
-            return _last_words(details)
-        return f"{error.code().name}: {details}" if details else error.code().name
-    return str(error) or type(error).__name__
-
-
-def _last_words(details: str) -> str:
-    """The cause at the end of gRPC's long text, such as "…: Connection refused". Only this text
-    shows a TLS failure: status and metadata are the same for all. tests/test_tls.py checks
-    real texts.
-    """
-    cause = details.removesuffix(": OK").rpartition(": ")[2].lower()
-    if "handshake failed" in details:
-        return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
-    if details.startswith("failed to connect") and cause == "socket closed":
-        return "it hung up: no hadelect, or TLS on one side only"
-    return cause
-
-
-async def receive(stream: Stream, wire: Wire) -> Opened:
-    """Read the next envelope. Raises StreamEnded, ProtocolError."""
-    try:
-        data = await stream.read()
-    except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
-    if not isinstance(data, bytes):
-        raise StreamEnded("the peer ended the stream")
-    return wire.decode(data)
-
-
-async def say(stream: Stream, data: bytes) -> None:
-    """Raises StreamEnded."""
-    try:
-        await stream.write(data)
-    except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
-
 
 class Session:
-    """A stream in use."""
+    """A stream in use. It knows nothing about the peer."""
 
-    def __init__(self, stream: Stream, wire: Wire, metrics: Metrics) -> None:
+    def __init__(self, stream: Any, wire: Wire, metrics: Metrics, *, is_dialled: bool) -> None:
+        """`is_dialled`: by this member. Then `stream` is gRPC's call, otherwise its context."""
+        self.is_dialled = is_dialled
         self._stream = stream
         self._wire = wire
         self._metrics = metrics
@@ -268,14 +215,12 @@ class Session:
         self._idle = asyncio.Event()
         self._idle.set()
         self._ended = asyncio.get_running_loop().create_future()
-        self._now = asyncio.get_running_loop().time
-        self.began = self.heard_at = self._now()
-        self._suspect = False
+        self._began = asyncio.get_running_loop().time()
 
     @property
     def age(self) -> float:
         """In seconds."""
-        return self._now() - self.began
+        return asyncio.get_running_loop().time() - self._began
 
     def put(self, message: Message) -> None:
         """Queue a message. If the peer does not read, the stream ends."""
@@ -291,27 +236,17 @@ class Session:
         if not self._ended.done():
             self._ended.set_result(because)
 
-    def look(self, patience: float) -> None:
-        """End the stream if nothing was heard for `patience` seconds, at two checks in a row."""
-        silence = self._now() - self.heard_at
-        if silence < patience:
-            self._suspect = False
-        elif self._suspect:
-            self.end(f"nothing heard on it for {silence:.1f} s")
-        else:
-            self._suspect = True
-
-    async def finish(self, call: HalfClosable | None = None) -> None:
+    async def finish(self) -> None:
         """Send what is queued, for at most FLUSH_SECONDS, then end the stream.
 
-        `call`: the stream, if we dialled it. If we just cancelled it, messages that the peer has
-        not read yet could be lost.
+        The side that dialled waits for the peer to end it. If it just cancelled the call, messages
+        that the peer has not read yet could be lost.
         """
         with contextlib.suppress(TimeoutError, *STREAM_ERRORS):
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self._idle.wait()
-                if call is not None:
-                    await call.done_writing()
+                if self.is_dialled:
+                    await self._stream.done_writing()
                     await asyncio.shield(self._ended)
         self.end("finished")
 
@@ -346,18 +281,17 @@ class Session:
     async def _read_all(self, hear: Callable[[Opened], None]) -> BaseException:
         while True:
             try:
-                opened = await receive(self._stream, self._wire)
+                opened = self._wire.decode(await transport.read(self._stream))
             except Unheard:
                 self._metrics.message("unknown", "in", "ignored")
                 continue
-            self.heard_at = self._now()
             self._metrics.message(public_name(type(opened.message)), "in", "ok")
             hear(opened)
 
     async def _write_all(self) -> BaseException:
         while True:
             message = await self._outbox.get()
-            await say(self._stream, self._wire.encode(message))
+            await transport.write(self._stream, self._wire.encode(message))
             self._metrics.message(public_name(type(message)), "out", "ok")
             if not len(self._outbox):
                 self._idle.set()

@@ -1,4 +1,7 @@
-"""How a member is reached: from its name to an address, then by gRPC with measured settings."""
+"""How a member is reached: from its name to an address, then by gRPC with measured settings.
+
+Both daemons use this file. It keeps nothing about a connection that is open: see peers.py.
+"""
 
 import asyncio
 import contextlib
@@ -136,10 +139,6 @@ class AddressBook:
         ip = self._chosen.get(name)
         return Endpoint(ip, self._peers[name].port) if ip is not None else None
 
-    def ip(self, name: Name) -> str:
-        """The address in use of a peer that was dialled."""
-        return self._chosen[name]
-
     def everywhere(self) -> list[Endpoint]:
         """All known addresses of all peers, for messages that may be lost and need no answer."""
         return [
@@ -250,6 +249,100 @@ def caller(context: Any) -> str:
         return ""
     found = address.rpartition(":")[0].replace("%5B", "[").replace("%5D", "]").strip("[]")
     return found.removeprefix("::ffff:")
+
+
+# --- Either side of a stream of bytes ---
+
+# gRPC raises these when a stream has ended, for whatever reason.
+STREAM_ERRORS = (
+    grpc.RpcError,
+    grpc.aio.BaseError,
+    grpc.aio.UsageError,
+    asyncio.InvalidStateError,
+)
+
+
+class StreamEnded(Exception):
+    """The other side ended the stream, or the connection is gone."""
+
+
+def reason(error: BaseException) -> str:
+    """Why a stream or a call failed, in few words for an administrator."""
+    if isinstance(error, grpc.aio.AioRpcError):
+        details = error.details() or ""
+        if "Internal error from Core" in details:  # gRPC's own text.
+            return "the connection broke"
+        if error.code() is grpc.StatusCode.UNAVAILABLE and details:
+            return _last_words(details)
+        return f"{error.code().name}: {details}" if details else error.code().name
+    return str(error) or type(error).__name__
+
+
+def _last_words(details: str) -> str:
+    """The cause at the end of gRPC's long text, such as "…: Connection refused". Only this text
+    shows a TLS failure: status and metadata are the same for all. test_tls.py checks real texts.
+    """
+    cause = details.removesuffix(": OK").rpartition(": ")[2].lower()
+    if "handshake failed" in details:
+        return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
+    if details.startswith("failed to connect") and cause == "socket closed":
+        return "it hung up: no hadelect, or TLS on one side only"
+    return cause
+
+
+async def read(stream: Any) -> bytes:
+    """Raises StreamEnded."""
+    try:
+        data = await stream.read()
+    except STREAM_ERRORS as error:
+        raise StreamEnded(reason(error)) from None
+    if not isinstance(data, bytes):
+        raise StreamEnded("the peer ended the stream")
+    return data
+
+
+async def write(stream: Any, data: bytes) -> None:
+    """Raises StreamEnded."""
+    try:
+        await stream.write(data)
+    except STREAM_ERRORS as error:
+        raise StreamEnded(reason(error)) from None
+
+
+# --- Callers that have not sent a Hello yet: silent ones must not block others ---
+
+AT_ONCE = 64
+OF_ONE_ADDRESS = 16  # Enough for a whole pool on one host, twice.
+
+
+class HandshakeLimit:
+    """Limits the number of callers that wait, in all and per address.
+
+    One too many replaces the caller that has waited longest, of that address or of all.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[asyncio.Timeout, str] = {}  # The oldest first.
+
+    @contextlib.asynccontextmanager
+    async def within(self, seconds: float, address: str) -> AsyncIterator[None]:
+        """Limit one exchange of Hellos. Raises TimeoutError: too slow, or its place was needed."""
+        async with asyncio.timeout(seconds) as limit:
+            same = [other for other, its in self._waiting.items() if its == address]
+            if len(same) >= OF_ONE_ADDRESS:
+                self._drop(same[0])
+            elif len(self._waiting) >= AT_ONCE:
+                self._drop(next(iter(self._waiting)))
+            self._waiting[limit] = address
+            try:
+                yield
+            finally:
+                self._waiting.pop(limit, None)
+
+    def _drop(self, waiting: asyncio.Timeout) -> None:
+        del self._waiting[waiting]
+        if not waiting.expired():
+            waiting.reschedule(0)
 
 
 # --- Invalid requests are refused without a line on stderr ---

@@ -7,6 +7,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from hadelect.core.events import Event, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
@@ -14,15 +15,11 @@ from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime.admin.control import OPERATE
 from hadelect.runtime.net.fields import ProtocolError
-from hadelect.runtime.net.session import (
-    AT_ONCE,
-    OF_ONE_ADDRESS,
-    Handshake,
-    HandshakeLimit,
-    HandshakeRefused,
-)
+from hadelect.runtime.net.session import Handshake, HandshakeRefused
+from hadelect.runtime.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
 from hadelect.runtime.net.wire import PROTOCOL, Opened, Wire
 from tests.runtime.members import Running, led, pool_of
+from tests.runtime.net.local_member import first_member
 
 A, B, STRANGER = Name("a:1"), Name("b:1"), Name("x:1")
 IDENTITY = Identity("pool", (A, B), (), Arbitration.NONE, "N")
@@ -35,7 +32,7 @@ def opened(sender: Name = B, message: Message = HELLO) -> Opened:
 
 
 def greeter() -> Handshake:
-    return Handshake(A, WIRE, lambda: replace(HELLO, life="ours"))
+    return Handshake(first_member(IDENTITY, []))
 
 
 def test_a_peer_of_the_pool_is_welcome() -> None:
@@ -67,12 +64,16 @@ def test_who_does_not_say_hello_is_none_of_ours() -> None:
         greeter().judge(opened(message=Withdraw(Term(1))), "10.0.0.2")
 
 
-def test_only_who_calls_us_is_a_peer_by_another_name() -> None:
+async def test_only_who_calls_us_is_a_peer_by_another_name() -> None:
     """Another pool's HAD at a peer's old address is a stranger, though its pool has our name."""
-    ours, refused = greeter(), HandshakeRefused(STRANGER, "HAD_LIST differs", HELLO)
-    assert ours.as_listed(B, refused) is refused
-    ours.called(refused)
-    assert ours.as_listed(B, refused).sender == B
+    heard: list[Event] = []
+    ours = Handshake(first_member(IDENTITY, heard))
+    refused = HandshakeRefused(STRANGER, "HAD_LIST differs", HELLO)
+    ours.refuse_dialled(B, refused)
+    assert heard == [PeerRefused(STRANGER, "HAD_LIST differs")]
+    ours.refuse_caller(refused)
+    ours.refuse_dialled(B, refused)
+    assert heard[1:] == [PeerRefused(B, "HAD_LIST differs", HELLO)]
 
 
 async def operate(running: Running, request: OperateRequest, unix: bool = False) -> CommandReply:

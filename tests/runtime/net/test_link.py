@@ -1,6 +1,5 @@
 """When a stream is silent: by what should have come on it."""
 
-from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import cast
 
@@ -9,8 +8,10 @@ import pytest
 from hadelect.core.messages import Alive, AliveAck, Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Term
 from hadelect.runtime.net.peers import Link
-from hadelect.runtime.net.session import HandshakeRefused, Session
+from hadelect.runtime.net.session import Handshake, HandshakeRefused, Session
+from hadelect.runtime.net.wire import PROTOCOL, Opened
 from tests.core.member import standing
+from tests.runtime.net.local_member import first_member
 
 ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", standing(hears=()))
 ACK = AliveAck(Term(64), Millis(0), Millis(3000), standing(hears=()))
@@ -18,11 +19,9 @@ IDENTITY = Identity("pool", (Name("cm1:1"), Name("cm2:1")), (), Arbitration.NONE
 REPORT = Withdraw(Term(1))  # Nobody answers it.
 
 
-@dataclass
-class Heard:
-    """What is looked at of a session."""
-
-    heard_at: float
+def new_link() -> Link:
+    local = first_member(IDENTITY, [])
+    return Link(Name("cm2:1"), local, Handshake(local))
 
 
 class Stream:
@@ -34,20 +33,17 @@ class Stream:
             time=lambda: self.now, call_later=lambda _, look, *given: look(*given)
         )
         monkeypatch.setattr("hadelect.runtime.net.peers.asyncio.get_running_loop", lambda: loop)
-        self.link = Link(Name("cm2:1"), SimpleNamespace())
-        self.session = Heard(self.now)
-        self.link.session = cast("Session", self.session)
-        self.link.wanted.clear()
+        self.link = new_link()
+        self.link.session = self.session = cast("Session", object())
 
     def hears(self, message: Message, *, after: float) -> None:
         self.now += after
-        self.session.heard_at = self.now
-        self.link.heard(message)
+        self.link.hear(self.session, Opened("pool", self.link.name, PROTOCOL, "", "", message))
 
     def is_silent(self, message: Message, *, after: float) -> bool:
         """So it looks when that is said."""
         self.now += after
-        self.link.said(message, 0.5)
+        self.link.check_silence(message)
         return self.link.wanted.is_set()
 
 
@@ -81,7 +77,7 @@ async def test_a_double_is_in_the_status_while_it_tries(monkeypatch: pytest.Monk
     now = Millis(1000)
     monkeypatch.setattr("hadelect.runtime.net.peers.boottime_ms", lambda: now)
     monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.0)
-    link = Link(Name("cm2:1"), SimpleNamespace())
+    link = new_link()
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
     with pytest.raises(HandshakeRefused) as refused:

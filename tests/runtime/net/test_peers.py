@@ -17,8 +17,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, Hello, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
 from hadelect.runtime.net import peers, transport
-from hadelect.runtime.net.peers import CONNECT, Link, LocalMember, Peers
-from hadelect.runtime.net.session import LIMIT
+from hadelect.runtime.net.peers import CONNECT, Peers
+from hadelect.runtime.net.session import LIMIT, LocalMember
 from hadelect.runtime.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.net.wire import Wire
 from hadelect.runtime.telemetry.log import RateLimited
@@ -46,8 +46,10 @@ class End:
         self.wire = Wire(rules.me, identity, "c0ffee")
         self.book = AddressBook(others, Resolver(look), lambda: None)
         hello = Hello(identity, "0.1.0", life, Role.LEADER)
-        ours = LocalMember(rules, self.wire, lambda: hello, 5.0, None, self.metrics)
-        self.peers = Peers(ours, self.book, self)
+        ours = LocalMember(
+            rules, self.wire, lambda: hello, 5.0, None, self.metrics, self.book, self
+        )
+        self.peers = Peers(ours)
         self._task: asyncio.Task[None] | None = None
         self.server: grpc.aio.Server | None = None
 
@@ -166,10 +168,10 @@ async def test_an_end_that_comes_with_a_hurry_is_an_end() -> None:
     the daemon that waited for it never came to its end.
     """
     members = addresses(2)
-    link = Link(Name(members[1].name), End(members[0], identity_of(members), members[1:]))
+    link = End(members[0], identity_of(members), members[1:]).peers.link(Name(members[1].name))
     napping = asyncio.create_task(link.sleep(60))
     await asyncio.sleep(0)  # It naps.
-    link.hurry.set()
+    link.refresh()
     napping.cancel()
     await asyncio.wait({napping}, timeout=5)
     assert napping.cancelled()
@@ -229,7 +231,7 @@ async def test_who_is_heard_keeps_its_name() -> None:
         assert "at 127.0.0.1 (heard) and at 127.0.0.1 (refused)" in end.refusals()[0]
         assert end.hellos() == 1
         first.cancel()
-        await until(lambda: not end.peers.session(Name(members[1].name)))
+        await until(lambda: not end.peers.link(Name(members[1].name)).session)
         restarted = await greet(channel, "b")
         await until(lambda: end.hellos() == 2)
         assert len(end.refusals()) == 1
@@ -293,7 +295,7 @@ async def test_both_sides_notice_a_peer_that_is_gone() -> None:
             await until(lambda e=ends: all(end.hellos() for end in e))  # type: ignore[misc]
             name = Name(ends[gone].address.name)
             await ends[gone].stop()
-            await until(lambda e=ends, left=left, n=name: not e[left].peers.session(n))  # type: ignore[misc]
+            await until(lambda e=ends, left=left, n=name: not e[left].peers.link(n).session)  # type: ignore[misc]
             noted = ends[left].noted
             await until(lambda noted=noted: any("is not connected" in note for note in noted))  # type: ignore[misc]
 
@@ -305,7 +307,7 @@ async def test_a_restarted_peer_is_back_within_a_heartbeat_or_so() -> None:
         await until(lambda: junior.hellos() == 1)
         assert senior.server is not None
         await senior.server.stop(0)
-        await until(lambda: not junior.peers.session(Name(senior.address.name)))
+        await until(lambda: not junior.peers.link(Name(senior.address.name)).session)
         await asyncio.sleep(0.5)  # So that the retries have reached their longest pause.
         again = End(senior.address, senior.wire.identity, (junior.address,), life="two")
         await again.start()
@@ -326,7 +328,7 @@ async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch
         monkeypatch.setattr(peers, "FRESH_SECONDS", 0)
         for end, peer, count in ((junior, senior, 2), (senior, junior, 3)):
             name = Name(peer.address.name)
-            await until(lambda end=end, name=name: end.peers.session(name))  # type: ignore[misc]
+            await until(lambda end=end, name=name: end.peers.link(name).session)  # type: ignore[misc]
             end.peers.refresh(name)
             await until(lambda count=count: junior.hellos() == count)  # type: ignore[misc]
 
@@ -338,7 +340,7 @@ async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
         name = Name(senior.address.name)
         await asyncio.sleep(0.7)
         junior.peers.look(Millis(600))
-        assert junior.peers.session(name)
+        assert junior.peers.link(name).session
         junior.peers.look(Millis(600))
         await until(lambda: junior.hellos() == 2)
 
@@ -394,13 +396,13 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
         alive = Alive(Term(64), Millis(0), Millis(600), "", standing(hears=()))
         senior.peers.send(Name(members[1].name), alive)
         await until(lambda: junior.heard[-1] == Received(name, alive))
-        first = junior.peers.session(name)
+        first = junior.peers.link(name).session
         firewall.forget()
 
         async def report() -> None:
             """It looks whether the other is silent when it has something to say."""
             while True:
-                assert junior.peers.session(name)
+                assert junior.peers.link(name).session
                 junior.peers.send(name, Withdraw(Term(1)))
                 await asyncio.sleep(0.1)
 
@@ -408,7 +410,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
         await until(lambda: junior.hellos() == 2 or reporting.done())
         assert not reporting.done()
         reporting.cancel()
-        assert junior.peers.session(name) is not first
+        assert junior.peers.link(name).session is not first
         assert not any("not connected" in note for note in junior.noted)
         for end in (junior, senior):
             await end.stop()

@@ -19,7 +19,6 @@ from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.replication import daemon
 from hadelect.runtime import reload
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.session import reason
 from hadelect.runtime.net.tls import (
     DAY,
     NEVER,
@@ -29,7 +28,7 @@ from hadelect.runtime.net.tls import (
     read,
     watch_expiry,
 )
-from hadelect.runtime.net.transport import Endpoint
+from hadelect.runtime.net.transport import Endpoint, reason
 from hadelect.runtime.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating
@@ -83,7 +82,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
     log = senior.config.log.path
     assert log is not None
     await until(lambda: "its certificate is for cm9.example" in log.read_text())
-    assert not senior.member.peers.session(senior.member.rules.peers[0])
+    assert not senior.member.peers.link(senior.member.rules.peers[0]).session
     await junior.vanish()
     await senior.vanish()
 

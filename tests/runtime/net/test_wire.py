@@ -260,7 +260,7 @@ async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
     stream = Mock()
     stream.read = AsyncMock(side_effect=[envelope() + A_LATER_MESSAGE, THEIRS.encode(vote), None])
     heard: list[Opened] = []
-    session = Session(stream, OURS, Metrics())
+    session = Session(stream, OURS, Metrics(), is_dialled=True)
     assert await session.converse(heard.append) == "the peer ended the stream"
     assert [opened.message for opened in heard] == [vote]
 

@@ -4,7 +4,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from hadelect.runtime.net.session import reason
+from hadelect.runtime.net.transport import reason
 
 NOBODY = "failed to connect to all addresses; last error: "
 STRANGER = (
