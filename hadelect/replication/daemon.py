@@ -61,10 +61,18 @@ from hadelect.supervisor.linux import Notifier
 
 MAX_REQUEST = 128 << 10  # Bytes of one received message.
 CALLS = 32  # At once, on one connection.
+# Calls that wait for the event loop; gRPC refuses further ones. Each holds memory, even if its
+# caller is gone: with gRPC's own limit of 1,000 to 3,000, a flood of calls takes 50 MB.
+WAITING_CALLS = 192  # A stream and two transfers from each peer of the largest pool.
 
 
 def server_options() -> transport.Options:
-    own = {"grpc.max_receive_message_length": MAX_REQUEST, "grpc.max_concurrent_streams": CALLS}
+    own = {
+        "grpc.max_receive_message_length": MAX_REQUEST,
+        "grpc.max_concurrent_streams": CALLS,
+        "grpc.server.max_pending_requests": WAITING_CALLS,
+        "grpc.server.max_pending_requests_hard_limit": WAITING_CALLS,
+    }
     return [*(dict(transport.server_options()) | own).items()]
 
 
