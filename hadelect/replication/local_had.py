@@ -21,7 +21,8 @@ from hadelect.core.vocabulary import Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.json_files import UnsentMessages
 from hadelect.replication.wire import PROTOCOL, Members, parsed, take_daemons
-from hadelect.runtime.net.fields import (
+from hadelect.runtime.net.transport import STREAM_ERRORS
+from hadelect.runtime.net.wire import (
     MAX_NUMBER,
     MAX_WORDS,
     ProtocolError,
@@ -30,7 +31,6 @@ from hadelect.runtime.net.fields import (
     take_version,
     text,
 )
-from hadelect.runtime.net.transport import STREAM_ERRORS
 
 HEARTBEAT_SECONDS = 0.8  # The longest time between two messages to HAD.
 LAST_WRITE_SECONDS = 0.3

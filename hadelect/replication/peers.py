@@ -23,7 +23,6 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
 from hadelect.replication.wire import NONCE, PROTOCOL, Envelope, Greeting
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import (
     AddressBook,
@@ -32,6 +31,7 @@ from hadelect.runtime.net.transport import (
     StreamEnded,
     Unresolvable,
 )
+from hadelect.runtime.net.wire import ProtocolError
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---

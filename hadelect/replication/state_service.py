@@ -25,7 +25,7 @@ from hadelect.replication.store import KeptVersion, Store
 from hadelect.replication.switch import AsideCopy
 from hadelect.replication.transfer import Downloads, next_batch
 from hadelect.replication.wire import weight
-from hadelect.runtime.net.fields import put_replica, put_version
+from hadelect.runtime.net.wire import put_replica, put_version
 
 # --- A cached view for operators, refreshed on every change ---
 #

@@ -25,8 +25,8 @@ from hadelect.replication.manifest import BlockRef, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.store import Store
-from hadelect.runtime.net.fields import ProtocolError, put_version, take_version
 from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
+from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #

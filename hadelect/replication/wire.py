@@ -20,7 +20,7 @@ from hadelect.core.versions import ENDS_KEPT, End, Line
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
-from hadelect.runtime.net.fields import (
+from hadelect.runtime.net.wire import (
     MAX_NUMBER,
     ProtocolError,
     bounded,
@@ -36,7 +36,7 @@ from hadelect.runtime.net.fields import (
 #   `said` of the message that proves the key. HAD and its daemon also ignore unknown messages (the
 #   `oneof` of FromHad and ToHad).
 # - It ends the stream at another kind of Spoken, at messages in another order or with another seal,
-#   at more than MAX_BYTES, and at numbers, names and texts beyond fields.py. It refuses an
+#   at more than MAX_BYTES, and at numbers, names and texts beyond their limits. It refuses an
 #   unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
 # - So change the order, the seals or the meaning of a field only with a peer that announces support
 #   in a new field of its Greeting.

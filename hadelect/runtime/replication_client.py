@@ -39,13 +39,13 @@ from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Millis, Name, Outcome, Rules
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.driver import Driver, Observer
-from hadelect.runtime.net.fields import (
+from hadelect.runtime.net.transport import STREAM_ERRORS, reason
+from hadelect.runtime.net.wire import (
     ProtocolError,
     put_version,
     take_replica,
     words,
 )
-from hadelect.runtime.net.transport import STREAM_ERRORS, reason
 
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1

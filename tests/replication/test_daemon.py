@@ -12,7 +12,7 @@ from hadelect.core.versions import Line
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.peers import SIZE, Seal
 from hadelect.replication.wire import take_daemons
-from hadelect.runtime.net.fields import ProtocolError
+from hadelect.runtime.net.wire import ProtocolError
 from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 
 MIB = 1 << 20

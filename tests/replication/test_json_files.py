@@ -12,7 +12,7 @@ from hadelect.core.vocabulary import Millis, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
 from hadelect.replication.json_files import NOTE_FILE, NoteFile, put_note, wall_ms, write
-from hadelect.runtime.net.fields import put_version
+from hadelect.runtime.net.wire import put_version
 
 KNOWN = Version(Term(64), 7, "ab" * 32)
 

@@ -11,8 +11,7 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import PeerState
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import LOCK, Millis, Name, Rules, Term
-from hadelect.runtime.net.fields import ProtocolError
-from hadelect.runtime.net.wire import Wire
+from hadelect.runtime.net.wire import ProtocolError, Wire
 from tests.simulator.world import Core
 
 

@@ -50,7 +50,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from hadelect.runtime.admin.health import NOBODY_FIT, UNREACHABLE, is_held_back, judge_pool
-from hadelect.runtime.net.encoding import hold
+from hadelect.runtime.net.wire import put_hold
 
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
 
@@ -81,7 +81,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         warnings=[*facts.warnings, *_warnings(facts, digests, state, now)],
         promise=promise_in_words(rules, failures_left(rules, state, now)),
         agreed=_agreement(facts, state),
-        paused=hold(rules.hold) if rules.hold else None,
+        paused=put_hold(rules.hold) if rules.hold else None,
     )
 
 

@@ -41,11 +41,10 @@ from hadelect.core.vocabulary import Millis, Name, Rules, public_name
 from hadelect.runtime import foreign
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.session import Handshake, HandshakeRefused, LocalMember, Session
 from hadelect.runtime.net.tls import admits
 from hadelect.runtime.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
-from hadelect.runtime.net.wire import Opened
+from hadelect.runtime.net.wire import Opened, ProtocolError
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 CONNECT = "/hadelect.v1.Election/Connect"

@@ -15,11 +15,16 @@ from hadelect.core.messages import Alive, Hello, Message, Report
 from hadelect.core.text import misfit, stranger
 from hadelect.core.vocabulary import Name, Rules, public_name
 from hadelect.runtime.net import transport
-from hadelect.runtime.net.decoding import Unheard
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.tls import Credentials
 from hadelect.runtime.net.transport import STREAM_ERRORS, AddressBook, StreamEnded
-from hadelect.runtime.net.wire import PROTOCOL, Opened, Wire, identity_digest
+from hadelect.runtime.net.wire import (
+    PROTOCOL,
+    Opened,
+    ProtocolError,
+    Unheard,
+    Wire,
+    identity_digest,
+)
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 from hadelect.runtime.telemetry.metrics import Metrics
 

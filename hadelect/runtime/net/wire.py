@@ -1,27 +1,55 @@
 """Turns the core's messages into bytes and back. Everything that a peer sends is checked here.
 
+`put_x` makes protobuf of a value, `take_x` makes a value of protobuf.
+
 Law 1: bytes that are not a valid message raise ProtocolError with the reason, and never end this
        process.
-Law 2: numbers, enums, lengths and names are checked here, so that the core can rely on them.
-Law 3: unknown fields are ignored, so that a later version can send more.
+Law 2: numbers, enums, lengths and names are checked here, so that the core can rely on them. A name
+       may be unknown, because members learn of a new list one after the other; the core ignores it.
+Law 3: members are upgraded one by one, so a later version does no harm. Unknown fields are ignored,
+       an unknown message raises Unheard, an unknown value counts as the one that allows least.
 """
 
 import hashlib
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import TypeVar, assert_never
 
 from google.protobuf.message import DecodeError
 
+from hadelect.config import values
+from hadelect.config.errors import Refused, printable
+from hadelect.core import messages as core
 from hadelect.core.frozen import dataclass
-from hadelect.core.messages import Hello, Message
-from hadelect.core.vocabulary import Identity, Name, Rules
+from hadelect.core.versions import Replica, Version
+from hadelect.core.vocabulary import (
+    MAX_TERM,
+    NO_CONFIG,
+    TERM_STRIDE,
+    Arbitration,
+    ConfigId,
+    ControlleeState,
+    Hold,
+    Identity,
+    Leadership,
+    Millis,
+    Name,
+    PoolConfig,
+    PoolSettings,
+    Role,
+    Rules,
+    Term,
+    VoteDenial,
+)
 from hadelect.pb import election_pb2 as pb
-from hadelect.runtime.net import decoding, encoding
-from hadelect.runtime.net.fields import ProtocolError, text
+from hadelect.pb import replication_pb2
+from hadelect.pb.control_pb2 import Hold as Held
 
 # This number stays 1 as long as members of release 438c4c2 must be upgraded one by one: that
 # release refuses any other number. It ignores unknown fields and messages, and takes an unknown
-# value for the one that allows least (decoding.py). Only Hello is different: it comes first and
-# keeps its fields. A feature that needs more is used only with peers that announce it in a new
-# field of their Hello.
+# value for the one that allows least. Only Hello is different: it comes first and keeps its fields.
+# A feature that needs more is used only with peers that announce it in a new field of their Hello.
 PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # Of one envelope; enough for 64 names of 255 characters, four times.
 
@@ -35,7 +63,7 @@ class Opened:
     protocol: int
     identity_digest: str
     config_digest: str
-    message: Message
+    message: core.Message
 
 
 def identity_digest(identity: Identity) -> str:
@@ -64,7 +92,7 @@ class Wire:
         self._me = me
         self._config_digest = config_digest
         self._peers = frozenset(identity.voters)
-        self._last: tuple[Message, bytes] | None = None
+        self._last: tuple[core.Message, bytes] | None = None
 
     def knows(self, sender: Name) -> bool:
         """Whether this member belongs to the pool."""
@@ -79,7 +107,7 @@ class Wire:
         self._config_digest = config_digest
         self._last = None
 
-    def encode(self, message: Message) -> bytes:
+    def encode(self, message: core.Message) -> bytes:
         """Encode a message. The last result is kept, as one message often goes to several peers."""
         if self._last is not None and self._last[0] is message:
             return self._last[1]
@@ -90,7 +118,7 @@ class Wire:
             identity_digest=self.digest,
             config_digest=self._config_digest,
         )
-        encoding.put(envelope, message)
+        put(envelope, message)
         data = envelope.SerializeToString()
         self._last = (message, data)
         return data
@@ -112,9 +140,9 @@ class Wire:
             protocol=envelope.protocol,
             identity_digest=text(envelope.identity_digest, "identity_digest"),
             config_digest=text(envelope.config_digest, "config_digest", least=0),
-            message=decoding.take(envelope),
+            message=take(envelope),
         )
-        if not isinstance(opened.message, Hello):
+        if not isinstance(opened.message, core.Hello):
             self._check_membership(opened)
         return opened
 
@@ -123,3 +151,621 @@ class Wire:
             raise ProtocolError(f"{opened.sender} is no member of this pool")
         if opened.pool != self.identity.pool:
             raise ProtocolError("another pool than in its Hello")
+
+
+# --- Limits of texts and numbers; the replication daemon uses them, too ---
+
+MAX_TEXT = 255  # Characters of a name, a pool, a version.
+MAX_WORDS = 2000  # Characters of a reason.
+MAX_NUMBER = int(MAX_TERM)  # Of a term, or of milliseconds.
+
+HEX_256 = re.compile(r"[0-9a-f]{64}")
+
+
+class ProtocolError(Exception):
+    """A peer sent something invalid: refuse it, count it, say why."""
+
+
+def bounded(number: int, what: str, most: int) -> int:
+    if number > most:
+        raise ProtocolError(f"{what}: {number} is more than {most}")
+    return number
+
+
+def digits(secret: str, what: str) -> str:
+    if secret and not HEX_256.fullmatch(secret):
+        raise ProtocolError(f"{what}: 64 hexadecimal digits are needed")
+    return secret
+
+
+def text(value: str, what: str, least: int = 1) -> str:
+    if not least <= len(value) <= MAX_TEXT:
+        raise ProtocolError(f"{what}: {len(value)} characters, {least} to {MAX_TEXT} are allowed")
+    if not value.isprintable():
+        raise ProtocolError(f"{what}: {value!r} has characters that cannot be printed")
+    return value
+
+
+def words(value: str, what: str) -> str:
+    """Check a reason. Unprintable characters become escapes, so that nobody can forge log lines."""
+    if len(value) > MAX_WORDS:
+        raise ProtocolError(f"{what}: {len(value)} characters, at most {MAX_WORDS} are allowed")
+    return printable(value)[:MAX_WORDS]
+
+
+# --- Turns a member's copy of the state (`Replica`) into protobuf and back ---
+#
+# Members send it in standings and votes, and a replication daemon sends it to its HAD.
+
+MAX_PEERS = 255
+
+
+def put_replica(replica: Replica) -> replication_pb2.Replica:
+    return replication_pb2.Replica(
+        version=put_version(replica.version),
+        known=put_version(replica.known),
+        ready=replica.ready,
+        lag_ms=min(replica.lag_ms, MAX_NUMBER),
+        problem=replica.problem[:MAX_WORDS],
+        led=replica.led,
+        unreachable=[
+            replication_pb2.Unreachable(member=name, because=because[:MAX_WORDS])
+            for name, because in replica.unreachable
+        ],
+    )
+
+
+def put_version(version: Version | None) -> replication_pb2.Version | None:
+    if version is None:
+        return None
+    return replication_pb2.Version(
+        term=version.term, sequence=version.sequence, digest=version.digest
+    )
+
+
+def take_replica(said: replication_pb2.Replica) -> Replica:
+    """Raises ProtocolError."""
+    bounded(len(said.unreachable), "unreachable", MAX_PEERS)
+    return Replica(
+        version=take_version(said.version) if said.HasField("version") else None,
+        known=take_version(said.known) if said.HasField("known") else None,
+        ready=said.ready,
+        lag_ms=Millis(bounded(said.lag_ms, "lag_ms", MAX_NUMBER)),
+        problem=words(said.problem, "problem"),
+        led=Term(bounded(said.led, "led", MAX_NUMBER)),
+        unreachable=tuple(
+            (Name(text(one.member, "unreachable")), words(one.because, "because"))
+            for one in said.unreachable
+        ),
+    )
+
+
+def take_version(said: replication_pb2.Version) -> Version:
+    """Raises ProtocolError."""
+    if not said.digest or not said.sequence:
+        raise ProtocolError("version: sequence and digest are needed")
+    return Version(
+        Term(bounded(said.term, "term of a version", MAX_NUMBER)),
+        bounded(said.sequence, "sequence of a version", MAX_NUMBER),
+        digits(said.digest, "digest of a version"),
+    )
+
+
+# --- To protobuf: free text is cut to the length that receivers allow ---
+
+ROLE_NAMES = {role: f"ROLE_{role.name}" for role in Role}
+ARBITRATION_NAMES = {mode: f"ARBITRATION_{mode.name}" for mode in Arbitration}
+STATE_NAMES = {state: f"CONTROLLEE_STATE_{state.name}" for state in ControlleeState}
+REFUSAL_NAMES = {refusal: f"REFUSAL_{refusal.name}" for refusal in VoteDenial}
+
+
+def put(envelope: pb.Envelope, message: core.Message) -> None:
+    """Fill the envelope's one message."""
+    match message:
+        case core.Hello():
+            envelope.hello.CopyFrom(put_hello(message))
+        case core.Report(said):
+            envelope.report.CopyFrom(pb.Report(standing=put_standing(said)))
+        case core.Alive():
+            envelope.alive.CopyFrom(put_alive(message))
+        case core.AliveAck(term, sent_at, lease, said):
+            ack = pb.AliveAck(
+                term=term, sent_at=sent_at, lease_ms=lease, standing=put_standing(said)
+            )
+            envelope.alive_ack.CopyFrom(ack)
+        case core.Leader(term, lease, secret_hash):
+            said_leader = pb.Leader(term=term, lease_ms=lease, secret_hash=secret_hash)
+            envelope.leader.CopyFrom(said_leader)
+        case core.PreVote():
+            envelope.pre_vote.CopyFrom(put_pre_vote(message))
+        case core.PreVoteReply():
+            envelope.pre_vote_reply.CopyFrom(put_pre_vote_reply(message))
+        case core.VoteRequest():
+            envelope.send_id.CopyFrom(put_send_id(message))
+        case core.Vote(term, sent_at, replica):
+            held = put_replica(replica) if replica else None
+            envelope.vote.CopyFrom(pb.Vote(term=term, sent_at=sent_at, replica=held))
+        case core.Refused(term, refusal, said):
+            refused = pb.Refused(
+                term=term, refusal=REFUSAL_NAMES[refusal], standing=put_standing(said)
+            )
+            envelope.refused.CopyFrom(refused)
+        case core.Withdraw(term):
+            envelope.withdraw.CopyFrom(pb.Withdraw(term=term))
+        case core.Resign():
+            envelope.resign.CopyFrom(put_resign(message))
+        case core.OffersConfig(config):
+            envelope.offers_config.CopyFrom(put_pool_config(config))
+        case core.HoldsConfig(held):
+            envelope.holds_config.CopyFrom(put_config_id(held))
+        case core.ProposesLease(lease, because):
+            said_lease = pb.ProposesLease(lease_ms=lease, because=put_words(because))
+            envelope.proposes_lease.CopyFrom(said_lease)
+        case core.AskHandover() | core.Goodbye() | core.Probe() | core.ProbeReply():
+            put_short(envelope, message)
+        case _:
+            assert_never(message)
+
+
+def put_short(
+    envelope: pb.Envelope, message: core.AskHandover | core.Goodbye | core.Probe | core.ProbeReply
+) -> None:
+    match message:
+        case core.AskHandover(term, because):
+            envelope.ask_handover.CopyFrom(pb.AskHandover(term=term, because=put_words(because)))
+        case core.Goodbye(because):
+            envelope.goodbye.CopyFrom(pb.Goodbye(because=put_words(because)))
+        case core.Probe(term, sent_at):
+            envelope.probe.CopyFrom(pb.Probe(term=term, sent_at=sent_at))
+        case core.ProbeReply(sent_at, leads):
+            envelope.probe_reply.CopyFrom(pb.ProbeReply(sent_at=sent_at, leads=leads))
+        case _:
+            assert_never(message)
+
+
+def put_hello(message: core.Hello) -> pb.Hello:
+    identity = message.identity
+    return pb.Hello(
+        identity=pb.Identity(
+            pool=identity.pool,
+            members=identity.members,
+            witnesses=identity.witnesses,
+            arbitration=ARBITRATION_NAMES[identity.arbitration],
+            controllee=identity.controllee,
+        ),
+        version=message.version,
+        life=message.life,
+        role=ROLE_NAMES[message.role],
+        config=put_pool_config(message.config) if message.config else None,
+        agrees=message.agrees,
+        replication=message.replication,
+    )
+
+
+def put_pool_config(config: PoolConfig) -> pb.PoolConfig:
+    return pb.PoolConfig(
+        id=put_config_id(config.id),
+        now=put_pool_settings(config.now),
+        before=put_pool_settings(config.before) if config.before else None,
+    )
+
+
+def put_config_id(known: ConfigId) -> pb.ConfigId:
+    return pb.ConfigId(term=known[0], number=known[1])
+
+
+def put_pool_settings(settings: PoolSettings) -> pb.PoolSettings:
+    return pb.PoolSettings(
+        members=settings.members,
+        witnesses=settings.witnesses,
+        seats=settings.seats,
+        lease_ms=settings.lease_ms,
+        hold=put_hold(settings.hold) if settings.hold else None,
+    )
+
+
+def put_hold(known: Hold) -> Held:
+    return Held(
+        holder=known.holder,
+        untouched=known.untouched,
+        because=known.because,
+        since=known.since,
+        until=known.until,
+        asked_at=known.asked_at,
+    )
+
+
+def put_alive(message: core.Alive) -> pb.Alive:
+    return pb.Alive(
+        term=message.term,
+        sent_at=message.sent_at,
+        lease_ms=message.lease_ms,
+        secret_hash=message.secret_hash,
+        standing=put_standing(message.standing),
+    )
+
+
+def put_pre_vote(message: core.PreVote) -> pb.PreVote:
+    return pb.PreVote(
+        round=message.round,
+        silent=put_leadership(message.silent) if message.silent else None,
+        proof=put_proof(message.proof) if message.proof else None,
+        standing=put_standing(message.standing),
+    )
+
+
+def put_pre_vote_reply(message: core.PreVoteReply) -> pb.PreVoteReply:
+    refusal = REFUSAL_NAMES[message.refusal] if message.refusal else None
+    said = put_standing(message.standing)
+    return pb.PreVoteReply(round=message.round, refusal=refusal, standing=said)
+
+
+def put_send_id(message: core.VoteRequest) -> pb.SendId:
+    return pb.SendId(
+        term=message.term,
+        sent_at=message.sent_at,
+        lease_ms=message.lease_ms,
+        secret_hash=message.secret_hash,
+        proof=put_proof(message.proof) if message.proof else None,
+        config=put_config_id(message.config),
+    )
+
+
+def put_resign(message: core.Resign) -> pb.Resign:
+    return pb.Resign(
+        proof=put_proof(message.proof),
+        successor=message.successor or "",
+        because=put_words(message.because),
+        planned=message.planned,
+    )
+
+
+def put_leadership(pair: Leadership) -> pb.Leadership:
+    return pb.Leadership(term=pair.term, leader=pair.leader)
+
+
+def put_proof(shown: core.DeathProof) -> pb.Proof:
+    return pb.Proof(term=shown.term, leader=shown.leader, secret=shown.secret)
+
+
+def put_standing(said: core.PeerState) -> pb.Standing:
+    return pb.Standing(
+        role=ROLE_NAMES[said.role],
+        term=said.term,
+        leader=said.leader or "",
+        leader_heard_ms=said.leader_heard_ms,
+        known_term=said.known_term,
+        blank=said.blank,
+        mute=said.mute,
+        fit=said.fit,
+        unfit_because=put_words(said.unfit_because),
+        drained=said.drained,
+        hears=said.hears,
+        controllee=pb.Controllee(
+            name=said.controllee.name,
+            state=STATE_NAMES[said.controllee.state],
+            pid=said.controllee.pid,
+            since=said.controllee.since,
+            restarts=said.controllee.restarts,
+        ),
+        replica=put_replica(said.replica) if said.replica else None,
+        led=said.led,
+        longest_lease_ms=said.longest_lease_ms,
+        config=put_config_id(said.config) if said.config != NO_CONFIG else None,
+        drained_because=put_words(said.drained_because),
+        unready_because=put_words(said.unready_because),
+    )
+
+
+def put_words(text: str) -> str:
+    """Show bytes of a file name that are not UTF-8 as escapes; protobuf would refuse them."""
+    return text.encode("utf-8", "backslashreplace").decode()[:MAX_WORDS]
+
+
+# --- From protobuf ---
+
+MAX_LEASE_MS = 24 * 3_600_000
+
+Member = TypeVar("Member", Role, Arbitration, ControlleeState, VoteDenial)
+
+
+class Unheard(ProtocolError):
+    """A message of a later version: ignore it."""
+
+
+def by_number(
+    prefix: str, numbers: Iterable[tuple[str, int]], kind: type[Member]
+) -> dict[int, Member]:
+    known = {f"{prefix}_{member.name}": member for member in kind}
+    return {number: known[name] for name, number in numbers if name in known}
+
+
+ROLES = by_number("ROLE", pb.Role.items(), Role)
+ARBITRATIONS = by_number("ARBITRATION", pb.Arbitration.items(), Arbitration)
+STATES = by_number("CONTROLLEE_STATE", pb.ControlleeState.items(), ControlleeState)
+REFUSALS = by_number("REFUSAL", pb.Refusal.items(), VoteDenial)
+
+
+def take(envelope: pb.Envelope) -> core.Message:
+    """Decode the message in an envelope. Raises ProtocolError."""
+    match envelope.WhichOneof("message"):
+        case "hello":
+            return take_hello(envelope.hello)
+        case "report":
+            return core.Report(take_standing(envelope.report))
+        case "alive":
+            return take_alive(envelope.alive)
+        case "alive_ack":
+            return take_alive_ack(envelope.alive_ack)
+        case "leader":
+            return take_leader(envelope.leader)
+        case "pre_vote":
+            return take_pre_vote(envelope.pre_vote)
+        case "pre_vote_reply":
+            return take_pre_vote_reply(envelope.pre_vote_reply)
+        case "send_id":
+            return take_send_id(envelope.send_id)
+        case "vote":
+            said = envelope.vote
+            sent_at = millis(said.sent_at, "sent_at")
+            return core.Vote(term(said.term), sent_at, replica_within(said))
+        case "refused":
+            return take_refused(envelope.refused)
+        case "withdraw":
+            return core.Withdraw(term(envelope.withdraw.term))
+        case "resign":
+            return take_resign(envelope.resign)
+        case "offers_config":
+            return core.OffersConfig(take_pool_config(envelope.offers_config))
+        case "holds_config":
+            return core.HoldsConfig(take_config_id(envelope.holds_config))
+        case _:
+            return take_short(envelope)
+
+
+def take_short(envelope: pb.Envelope) -> core.Message:
+    match envelope.WhichOneof("message"):
+        case "ask_handover":
+            asked = envelope.ask_handover
+            return core.AskHandover(term(asked.term), words(asked.because, "because"))
+        case "proposes_lease":
+            proposed = envelope.proposes_lease
+            because = words(proposed.because, "because")
+            return core.ProposesLease(lease(proposed.lease_ms), because)
+        case "goodbye":
+            return core.Goodbye(words(envelope.goodbye.because, "because"))
+        case "probe":
+            probe = envelope.probe
+            return core.Probe(term(probe.term), millis(probe.sent_at, "sent_at"))
+        case "probe_reply":
+            reply = envelope.probe_reply
+            return core.ProbeReply(millis(reply.sent_at, "sent_at"), term(reply.leads, "leads"))
+        case _:
+            raise Unheard("no message that this version knows")
+
+
+# --- From protobuf: messages ---
+
+
+def take_hello(said: pb.Hello) -> core.Hello:
+    count = len(said.identity.members) + len(said.identity.witnesses)
+    if count > TERM_STRIDE:
+        raise ProtocolError(f"identity: {count} voters, at most {TERM_STRIDE} are allowed")
+    identity = Identity(
+        pool=text(said.identity.pool, "pool"),
+        members=tuple(Name(text(name, "members")) for name in said.identity.members),
+        witnesses=tuple(Name(text(name, "witnesses")) for name in said.identity.witnesses),
+        arbitration=choice(ARBITRATIONS, said.identity.arbitration, "arbitration"),
+        controllee=text(said.identity.controllee, "controllee", least=0),
+    )
+    # A peer that does not say its role may be a candidate.
+    role = ROLES.get(said.role, Role.ELECTION)
+    return core.Hello(
+        identity,
+        text(said.version, "version"),
+        text(said.life, "life"),
+        role,
+        take_pool_config(said.config) if said.HasField("config") else None,
+        said.agrees,
+        take_daemon(said.replication),
+    )
+
+
+def take_daemon(address: str) -> str:
+    """HOST:PORT; "" also for what a later version may write there: an election needs no copies."""
+    try:
+        return values.address(text(address, "replication", least=0)).name
+    except Refused:
+        return ""
+
+
+def take_pool_config(said: pb.PoolConfig) -> PoolConfig:
+    before = take_pool_settings(said.before) if said.HasField("before") else None
+    written, number = take_config_id(said.id)
+    if not written or not number:
+        raise ProtocolError("config: without a term or a number")
+    return PoolConfig(written, number, take_pool_settings(said.now), before)
+
+
+def take_pool_settings(said: pb.PoolSettings) -> PoolSettings:
+    members = tuple(Name(text(name, "members")) for name in said.members)
+    witnesses = tuple(Name(text(name, "witnesses")) for name in said.witnesses)
+    voters, seats = members + witnesses, tuple(said.seats)
+    if not members or len(set(voters)) < len(voters) or len(set(seats)) != len(voters):
+        raise ProtocolError("config: no list of members, each with a seat of its own")
+    if len(seats) > len(voters) or max(seats) >= TERM_STRIDE:
+        raise ProtocolError(f"config: seats {seats}, at most {TERM_STRIDE - 1} can be")
+    held = take_hold(said.hold) if said.HasField("hold") else None
+    if held and held.holder not in members:
+        raise ProtocolError(f"config: held by {held.holder}, which is no member")
+    return PoolSettings(members, witnesses, seats, lease(said.lease_ms), held)
+
+
+def take_hold(said: Held) -> Hold:
+    times = (said.since, said.until, said.asked_at)
+    since, until, asked_at = (bounded(at, "time of the hold", MAX_NUMBER) for at in times)
+    because = words(said.because, "reason of the hold")
+    return Hold(
+        Name(text(said.holder, "holder")), said.untouched, because, since, until, Millis(asked_at)
+    )
+
+
+def take_config_id(said: pb.ConfigId) -> ConfigId:
+    """An absent one is NO_CONFIG."""
+    return term(said.term), bounded(said.number, "number of the config", MAX_NUMBER)
+
+
+def take_alive(said: pb.Alive) -> core.Alive:
+    return core.Alive(
+        term(said.term),
+        millis(said.sent_at, "sent_at"),
+        lease(said.lease_ms),
+        digits(said.secret_hash, "secret_hash"),
+        take_standing(said),
+    )
+
+
+def take_alive_ack(said: pb.AliveAck) -> core.AliveAck:
+    return core.AliveAck(
+        term(said.term),
+        millis(said.sent_at, "sent_at"),
+        millis(said.lease_ms, "lease_ms"),
+        take_standing(said),
+    )
+
+
+def take_leader(said: pb.Leader) -> core.Leader:
+    return core.Leader(
+        term(said.term), lease(said.lease_ms), digits(said.secret_hash, "secret_hash")
+    )
+
+
+def take_pre_vote(said: pb.PreVote) -> core.PreVote:
+    return core.PreVote(
+        millis(said.round, "round"),
+        take_leadership(said.silent) if said.HasField("silent") else None,
+        take_proof(said.proof) if said.HasField("proof") else None,
+        take_standing(said),
+    )
+
+
+def take_pre_vote_reply(said: pb.PreVoteReply) -> core.PreVoteReply:
+    refusal = refusal_of(said.refusal) if said.refusal else None
+    return core.PreVoteReply(millis(said.round, "round"), refusal, take_standing(said))
+
+
+def take_send_id(said: pb.SendId) -> core.VoteRequest:
+    return core.VoteRequest(
+        term(said.term),
+        millis(said.sent_at, "sent_at"),
+        lease(said.lease_ms),
+        digits(said.secret_hash, "secret_hash"),
+        take_proof(said.proof) if said.HasField("proof") else None,
+        take_config_id(said.config),
+    )
+
+
+def take_refused(said: pb.Refused) -> core.Refused:
+    refusal = refusal_of(said.refusal)
+    return core.Refused(term(said.term), refusal, take_standing(said))
+
+
+def take_resign(said: pb.Resign) -> core.Resign:
+    if not said.HasField("proof"):
+        raise ProtocolError("proof: missing")
+    successor = named(said.successor, "successor") if said.successor else None
+    because = words(said.because, "because")
+    return core.Resign(take_proof(said.proof), successor, because, said.planned)
+
+
+# --- From protobuf: parts of messages ---
+
+Standing = pb.Report | pb.Alive | pb.AliveAck | pb.PreVote | pb.PreVoteReply | pb.Refused
+
+
+def take_standing(within: Standing) -> core.PeerState:
+    if not within.HasField("standing"):
+        raise ProtocolError("standing: missing")
+    return said_of_itself(within.standing.SerializeToString())
+
+
+@lru_cache(maxsize=TERM_STRIDE)
+def said_of_itself(data: bytes) -> core.PeerState:
+    """Decode a peer's state. The result is cached, as a peer mostly repeats itself."""
+    said = pb.Standing.FromString(data)
+    if len(said.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
+        raise ProtocolError(f"hears: {len(said.hears)} names, at most {2 * TERM_STRIDE} can be")
+    return core.PeerState(
+        role=choice(ROLES, said.role, "role", Role.ELECTION),
+        term=term(said.term),
+        leader=named(said.leader, "leader") if said.leader else None,
+        leader_heard_ms=millis(said.leader_heard_ms, "leader_heard_ms"),
+        known_term=term(said.known_term, "known_term"),
+        blank=said.blank,
+        mute=said.mute,
+        fit=said.fit,
+        unfit_because=words(said.unfit_because, "unfit_because"),
+        drained=said.drained,
+        hears=tuple(named(name, "hears") for name in said.hears),
+        controllee=take_controllee(said.controllee),
+        replica=replica_within(said),
+        led=term(said.led, "led"),
+        longest_lease_ms=Millis(bounded(said.longest_lease_ms, "longest_lease_ms", MAX_LEASE_MS)),
+        config=take_config_id(said.config),
+        drained_because=words(said.drained_because, "drained_because"),
+        unready_because=words(said.unready_because, "unready_because"),
+    )
+
+
+def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:
+    """None if the member replicates nothing or has an older version."""
+    return take_replica(within.replica) if within.HasField("replica") else None
+
+
+def take_controllee(said: pb.Controllee) -> core.Controllee:
+    return core.Controllee(
+        name=text(said.name, "controllee", least=0),
+        state=choice(STATES, said.state, "controllee's state", ControlleeState.STOPPING),
+        pid=said.pid,
+        since=text(said.since, "since", least=0),
+        restarts=said.restarts,
+    )
+
+
+def take_leadership(said: pb.Leadership) -> Leadership:
+    return Leadership(term(said.term), named(said.leader, "leader"))
+
+
+def take_proof(said: pb.Proof) -> core.DeathProof:
+    secret = digits(said.secret, "secret")
+    return core.DeathProof(term(said.term), named(said.leader, "leader"), secret)
+
+
+def term(number: int, what: str = "term") -> Term:
+    return Term(bounded(number, what, MAX_NUMBER))
+
+
+def millis(number: int, what: str) -> Millis:
+    return Millis(bounded(number, what, MAX_NUMBER))
+
+
+def lease(number: int) -> Millis:
+    if number == 0:
+        raise ProtocolError("lease_ms: missing")
+    return Millis(bounded(number, "lease_ms", MAX_LEASE_MS))
+
+
+def refusal_of(number: int) -> VoteDenial:
+    return choice(REFUSALS, number, "refusal", VoteDenial.PROMISED)
+
+
+def choice(known: dict[int, Member], number: int, what: str, later: Member | None = None) -> Member:
+    """`later` stands for values of a later version; None = such a value is an error."""
+    member = known.get(number, later if number else None)
+    if member is None:
+        raise ProtocolError(f"{what}: {number} is none that this version knows")
+    return member
+
+
+def named(name: str, what: str) -> Name:
+    return Name(text(name, what))

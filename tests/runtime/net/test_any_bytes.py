@@ -17,8 +17,7 @@ from hypothesis import strategies as st
 from hadelect.config.errors import printable
 from hadelect.core.frozen import asdict, is_frozen
 from hadelect.runtime.admin.http import HttpServer, HttpView
-from hadelect.runtime.net.fields import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError
-from hadelect.runtime.net.wire import Wire
+from hadelect.runtime.net.wire import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError, Wire
 from hadelect.supervisor import death_notice, packets
 from tests.runtime.damage import SOON, any_bytes, damaged
 from tests.runtime.net.test_wire import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of

@@ -14,10 +14,9 @@ from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
 from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime.admin.control import OPERATE
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.session import Handshake, HandshakeRefused
 from hadelect.runtime.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
-from hadelect.runtime.net.wire import PROTOCOL, Opened, Wire
+from hadelect.runtime.net.wire import PROTOCOL, Opened, ProtocolError, Wire
 from tests.runtime.members import Running, led, pool_of
 from tests.runtime.net.local_member import first_member
 

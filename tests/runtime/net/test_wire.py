@@ -25,10 +25,8 @@ from hadelect.core.vocabulary import (
 )
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
-from hadelect.runtime.net.decoding import Unheard
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.session import Session
-from hadelect.runtime.net.wire import Opened, Wire
+from hadelect.runtime.net.wire import Opened, ProtocolError, Unheard, Wire
 from hadelect.runtime.telemetry.metrics import Metrics
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
