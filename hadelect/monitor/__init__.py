@@ -1,5 +1,5 @@
 """`hadelect monitor`: finds failures of the high availability in the members' histories.
 
-failures: what the histories show. memory: what was read and announced before. announce: mail or
-command. The command itself is cli/monitor.py.
+failures: what the histories show. memory: what was read and announced before.
+The command itself, with its mail, is cli/monitor.py.
 """

@@ -21,7 +21,7 @@ import msgspec
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.monitor.failures import Event, Failure, What
-from hadelect.replication.errors import check_format
+from hadelect.replication.disk import check_format
 from hadelect.replication.json_files import write
 
 # The format of the file. The number rises when an existing key changes its meaning.

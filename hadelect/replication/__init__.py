@@ -8,12 +8,12 @@ carries the decisions out.
     local_had, state_service    requests of HAD and of operators
     peers, transfer, wire       the other replication daemons
     json_files, metrics         notes for the next run; Prometheus
-    store, store_parts          turns files into versions and back, with the help of:
+    version_store, store_parts  turns files into versions and back, with the help of:
       snapshot, incoming        make a version from the live files, or from a peer
       switch                    makes a version live
       shadow, blocks, catalog   keep versions: the second copy, older blocks, the index
-      manifest, errors          entries and their digests; the store's exceptions
-      file_tree, file_watcher, disk    stat(), inotify, and the system calls that write
+      manifest                  entries and their digests
+      file_tree, file_watcher, disk    stat(), inotify, the system calls that write and their errors
 
 Terms:
 

@@ -23,7 +23,7 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
-from hadelect.replication.errors import EmptyStateError, LockedError, StoreError
+from hadelect.replication.disk import EmptyStateError, LockedError, StoreError
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
 from hadelect.supervisor.linux import Notifier

@@ -14,7 +14,7 @@ from xxhash import xxh3_128_digest
 from hadelect.core.frozen import dataclass, replace
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, Catalog, Row, Rows
-from hadelect.replication.errors import GoneError
+from hadelect.replication.disk import GoneError
 from hadelect.replication.file_tree import RECENT_NS, Place, Root, Tree, recent, signature
 from hadelect.replication.file_watcher import EntryPath
 from hadelect.replication.manifest import (

@@ -23,7 +23,7 @@ from hadelect.core.frozen import dataclass
 from hadelect.core.versions import End, Line, Version
 from hadelect.core.vocabulary import Term
 from hadelect.replication import disk
-from hadelect.replication.errors import GoneError, NewerError, StoreError
+from hadelect.replication.disk import GoneError, NewerError, StoreError
 from hadelect.replication.manifest import (
     BUCKETS,
     DIGEST,

@@ -39,8 +39,8 @@ from hadelect.replication.local_had import LocalHad
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import LocalMember, Peers, Seal, read_key
 from hadelect.replication.state_service import PeerView, StateService, StateSources, StateView
-from hadelect.replication.store import Options, Store
 from hadelect.replication.transfer import Downloads, RateLimit, TransferDeps, Uploads
+from hadelect.replication.version_store import Options, Store
 from hadelect.replication.wire import Members
 from hadelect.runtime.admin.http import HttpServer, HttpView
 from hadelect.runtime.net import ports, tls, transport

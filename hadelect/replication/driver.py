@@ -30,14 +30,14 @@ from hadelect.core.replication.events import (
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Line, Replica, continued
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.replication.disk import Worker
-from hadelect.replication.errors import (
+from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
     ParentReplacedError,
     StoreError,
     UnstableError,
+    Worker,
     store_errors,
 )
 from hadelect.replication.file_watcher import SnapshotTrigger
@@ -47,8 +47,8 @@ from hadelect.replication.manifest import Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import Peers
 from hadelect.replication.snapshot import LineOf
-from hadelect.replication.store import Store
 from hadelect.replication.transfer import Downloads, PeerError
+from hadelect.replication.version_store import Store
 from hadelect.runtime.clock import boottime_ms
 
 # --- The loop: take an event, ask the policy, carry out its effects ---

@@ -13,7 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
-from hadelect.replication.errors import StoreError, store_error
+from hadelect.replication.disk import StoreError, store_error
 from hadelect.replication.file_watcher import EVERYWHERE, EntryPath, is_small
 from hadelect.replication.manifest import (
     BLOCK,

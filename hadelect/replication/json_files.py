@@ -17,8 +17,7 @@ from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.replication.disk import Worker
-from hadelect.replication.errors import NewerError, check_format
+from hadelect.replication.disk import NewerError, Worker, check_format
 from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.supervisor.linux import boot_id
 

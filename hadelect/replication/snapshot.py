@@ -23,7 +23,7 @@ from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, KnownBlocks, OnNewBlock, pieces
 from hadelect.replication.catalog import CHUNK, Draft, FileDraft, Row, Sign
-from hadelect.replication.errors import EmptyStateError, StoreError, UnstableError
+from hadelect.replication.disk import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.file_tree import (
     Found,
     Scan,

@@ -16,14 +16,13 @@ from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
-from hadelect.replication.disk import Worker
+from hadelect.replication.disk import StoreError, Worker, store_errors
 from hadelect.replication.driver import Driver
-from hadelect.replication.errors import StoreError, store_errors
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.manifest import EntryChange
-from hadelect.replication.store import KeptVersion, Store
 from hadelect.replication.switch import AsideCopy
 from hadelect.replication.transfer import Downloads, next_batch
+from hadelect.replication.version_store import KeptVersion, Store
 from hadelect.replication.wire import weight
 from hadelect.runtime.net.wire import put_replica, put_version
 

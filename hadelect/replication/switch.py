@@ -14,7 +14,7 @@ from pathlib import Path
 from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.catalog import Catalog, Draft, Row, Rows, VersionRow
-from hadelect.replication.errors import GoneError, LockedError, NewerError, StoreError, check_format
+from hadelect.replication.disk import GoneError, LockedError, NewerError, StoreError, check_format
 from hadelect.replication.file_tree import Root, Tree, kind_of, signature
 from hadelect.replication.manifest import DIGEST, BlockRef, Kind
 from hadelect.replication.shadow import Fill, Shadow

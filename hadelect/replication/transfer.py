@@ -18,13 +18,12 @@ from hadelect.core.versions import Line, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
-from hadelect.replication.disk import Worker
-from hadelect.replication.errors import GoneError, StoreError
+from hadelect.replication.disk import GoneError, StoreError, Worker
 from hadelect.replication.incoming import IncomingVersion
 from hadelect.replication.manifest import BlockRef, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import HandshakeRefused, LocalMember, Peers
-from hadelect.replication.store import Store
+from hadelect.replication.version_store import Store
 from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
 from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
 

@@ -18,15 +18,18 @@ from grpc_health.v1.health import aio as health_aio
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 
 from hadelect import __version__
+from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
-from hadelect.core.events import ForeignControllee, ReadinessChanged, Reloaded
+from hadelect.core.effects import Emit
+from hadelect.core.events import Event, ForeignControllee, ReadinessChanged, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
-from hadelect.core.text import explained, stranger, unfenced
+from hadelect.core.state import Decision, State
+from hadelect.core.text import change, explained, happening, line, stranger, unfenced
 from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis, Name, Role, Rules
 from hadelect.pb.control_pb2 import CommandReply, StatusReply
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
@@ -44,7 +47,8 @@ from hadelect.runtime.admin.status import (
     status_of,
 )
 from hadelect.runtime.admin.timeline import PoolHistory
-from hadelect.runtime.driver import Driver, Pulse, SupervisorPort, World
+from hadelect.runtime.clock import wall_clock
+from hadelect.runtime.driver import Driver, Observer, Pulse, SupervisorPort, World
 from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
 from hadelect.runtime.lock_file import lock_port
 from hadelect.runtime.membership import difference, file_of, own_rules
@@ -67,8 +71,8 @@ from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.collector_ad import CollectorAd
-from hadelect.runtime.telemetry.event_log import EventLog, EventReaders
-from hadelect.runtime.telemetry.history import HistoryReader
+from hadelect.runtime.telemetry.history import History, HistoryReader
+from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.runtime.telemetry.recorder import recorder_of
 from hadelect.runtime.threads import in_a_daemon_thread, in_a_thread
@@ -496,6 +500,66 @@ class Member:
         dropped.labels("history").set(self._prepared.history.dropped)
         dropped.labels("flight").set(self.recorder.dropped if self.recorder else 0)
         return self.metrics.text(self.rules, self.driver.state, self.driver.now)
+
+
+# --- Its reports of every change: to the log, the history, the metrics and systemd ---
+#
+# Law: only changes are reported, after they have happened, and nothing here delays the event loop.
+
+
+@dataclass(frozen=True, slots=True)
+class EventReaders:
+    log: Log
+    history: History
+    metrics: Metrics
+    systemd: Notifier
+
+
+class EventLog(Observer):
+    def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
+        """`took_part` is called once, when the member leaves PRE."""
+        self.rules = rules
+        self._readers = readers
+        readers.history.tell(readers.log.warning)
+        self._took_part = took_part
+
+    def decided(self, event: Event, decision: Decision) -> None:
+        """With HAD_DEBUG = D_FULLDEBUG, log every event and every decision."""
+        log = self._readers.log
+        if log.debugs:  # Emit is in the log already.
+            done = [line(effect) for effect in decision.effects if type(effect) is not Emit]
+            log.debug("; ".join((happening(event), *done)))
+
+    def emit(self, effect: Emit, operator: str) -> None:
+        told = change(effect)
+        cause = effect.cause.value if effect.cause else ""
+        fields = {"role": effect.role.value, "term": effect.term, "cause": cause}
+        say = self._readers.log.warning if effect.warning else self._readers.log.info
+        say(told, **fields)
+        entry = {
+            "time": wall_clock(),
+            "member": self.rules.me,
+            "term": effect.term,
+            "role": effect.role.value,
+            "was": effect.was.value if effect.was else None,
+            "cause": cause or None,
+            "because": effect.because,
+            "operator": printable(operator[:100]) or None,
+        }
+        self._readers.history.append(entry)
+        self._readers.metrics.told(effect)
+        if effect.was is not effect.role:
+            # systemd takes a second line as a command.
+            self._readers.systemd.status(printable(told))
+
+    def stepped(self, old: State, new: State) -> None:
+        self._readers.metrics.stepped(old, new)
+        if old.role is Role.PRE and new.role is not Role.PRE:
+            self._readers.systemd.ready(f"{new.role.value}, taking part")
+            self._took_part()
+
+    def late(self, seconds: float) -> None:
+        self._readers.metrics.lag(seconds)
 
 
 # --- Its gRPC server: Election for members, Control for operators, the standard health service ---

@@ -65,7 +65,7 @@ def lived(name: str) -> Day:
 
 
 def entry_of(daemon: Daemon, effect: Emit) -> dict[str, object]:
-    """As runtime/telemetry/event_log.py writes it."""
+    """As EventLog in runtime/member.py writes it."""
     at = datetime.fromtimestamp(BEGIN + daemon.world.now / 1000, UTC)
     return {
         "time": stamp(at),

@@ -6,7 +6,7 @@ import grpc
 import pytest
 from rich.console import Console
 
-from hadelect.cli.state import state_table
+from hadelect.cli.replication import state_table
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, ExplainReply, ReasonLine, ReplicaStatus
 from tests.cli.conftest import Terminal, Typed

@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.cli import monitor
 from hadelect.core.frozen import replace
-from hadelect.monitor import announce, memory
+from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Event, Failure, Kind, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
@@ -413,7 +413,7 @@ def test_a_file_of_this_format_is_read(monitored: Monitored) -> None:
 
 def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is ended; what it has started cannot hold the run up."""
-    monkeypatch.setattr(announce, "SECONDS", 0.5)
+    monkeypatch.setattr("hadelect.cli.monitor.SEND_SECONDS", 0.5)
     monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.program("exec sleep 600")
     assert "took longer than 0.5 s" in monitored.hadelect("monitor").err

@@ -11,7 +11,7 @@ from tests.processes import completed
 
 # A transfer that is half done, shown by a process of its own.
 HALF = """\
-from hadelect.cli.state import TransferBar
+from hadelect.cli.replication import TransferBar
 from hadelect.pb import replication_pb2 as pb
 half = pb.Progress(version=pb.Version(term=65, sequence=7), bytes=512 << 20, of_bytes=1 << 30)
 setattr(half, "from", "cm2:41450")

@@ -13,7 +13,7 @@ import pytest
 
 from hadelect.core.vocabulary import Term
 from hadelect.replication.catalog import FORMAT, Catalog
-from hadelect.replication.errors import StoreError
+from hadelect.replication.disk import StoreError
 from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
 from tests.ports import free_ports

@@ -24,7 +24,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
 from hadelect.replication.disk import Worker
 from hadelect.replication.manifest import BlockRef
-from hadelect.replication.store import Options, Store
+from hadelect.replication.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
 from tests.replication import small_policy
 from tests.runtime.members import addresses, config_of, until

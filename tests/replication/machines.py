@@ -9,7 +9,7 @@ from pathlib import Path
 from hadelect.core.versions import Line, continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.manifest import BLOCK
-from hadelect.replication.store import Options, Store
+from hadelect.replication.version_store import Options, Store
 
 
 class Member:

@@ -15,7 +15,7 @@ import pytest
 from hadelect.core.replication.events import Changed
 from hadelect.core.versions import Line
 from hadelect.replication import disk, file_tree, file_watcher, shadow
-from hadelect.replication.errors import StoreError
+from hadelect.replication.disk import StoreError
 from hadelect.replication.file_watcher import EntryPath, WrittenPaths
 from tests.replication.machines import Member, fill, replicate, same, tree
 from tests.runtime.members import until

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.versions import Line
-from hadelect.replication.errors import GoneError
+from hadelect.replication.disk import GoneError
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 

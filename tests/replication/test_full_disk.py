@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.__main__ import is_transient
-from hadelect.replication.errors import StoreError
+from hadelect.replication.disk import StoreError
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 

@@ -12,11 +12,11 @@ import pytest
 
 from hadelect.replication import blocks, disk, file_tree, shadow, store_parts
 from hadelect.replication.catalog import Row
-from hadelect.replication.errors import ParentReplacedError, StoreError
+from hadelect.replication.disk import ParentReplacedError, StoreError
 from hadelect.replication.file_tree import signature
 from hadelect.replication.manifest import BLOCK, RUN
 from hadelect.replication.shadow import Shadow
-from hadelect.replication.store import Options, Store
+from hadelect.replication.version_store import Options, Store
 from tests.replication.machines import Member, replicate, same, tree
 
 PROVEN = 0.03  # Seconds after which the time of a file proves that nobody wrote to it since.

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from hadelect.cli.main import cli
-from hadelect.cli.state import size
+from hadelect.cli.replication import size
 from tests.replication.daemons import Had, Running, pool, until
 
 MIB = 1 << 20

@@ -16,7 +16,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.versions import End, Line, Version, contains
 from hadelect.core.vocabulary import Term
 from hadelect.replication import blocks, disk, shadow, store_parts
-from hadelect.replication.errors import (
+from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
@@ -25,7 +25,7 @@ from hadelect.replication.errors import (
 )
 from hadelect.replication.file_tree import signature
 from hadelect.replication.manifest import BLOCK, EntryChange, Kind, Refused
-from hadelect.replication.store import Options, Store
+from hadelect.replication.version_store import Options, Store
 from hadelect.supervisor import state_lock
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 

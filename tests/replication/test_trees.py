@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from hadelect.core.versions import Line
 from hadelect.replication import file_watcher
-from hadelect.replication.errors import EmptyStateError
+from hadelect.replication.disk import EmptyStateError
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, same, tree
 

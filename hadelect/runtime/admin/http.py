@@ -4,9 +4,13 @@ Law: threads of their own answer requests, from snapshots. /health says whether 
      advances, not whether a thread can answer.
 """
 
+import base64
 import contextlib
 import errno
+import hashlib
+import html
 import json
+import re
 import socket
 import socketserver
 import threading
@@ -14,12 +18,12 @@ import time
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any, TypeVar
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import dataclass
-from hadelect.runtime.admin import web_page
 from hadelect.runtime.net.ports import PortError
 from hadelect.supervisor.linux import SHORTAGE_ERRNOS
 
@@ -175,9 +179,9 @@ class Pages(BaseHTTPRequestHandler):
         """Browsers get the web page, anybody else the text."""
         lines = self._made(view.page).split("\n")
         text = "\n".join(map(printable, lines))  # curl may show it on a terminal.
-        if view.web and web_page.is_wanted(self.headers.get("Accept", "")):
-            headers = {"Content-Security-Policy": web_page.POLICY, "Vary": "Accept"}
-            body = web_page.page(text).encode()
+        if view.web and wants_html(self.headers.get("Accept", "")):
+            headers = {"Content-Security-Policy": POLICY, "Vary": "Accept"}
+            body = web_page(text).encode()
             self._answer(200, "text/html; charset=utf-8", body, headers)
         else:
             self._answer(200, "text/plain; charset=utf-8", text.encode())
@@ -257,3 +261,47 @@ def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpSer
     if server.port != port:
         note(f"HTTP on port {server.port}")
     return server
+
+
+# --- The web page (web_page.html): one file with its style and script, which asks /status.json ---
+#
+# Law: the browser runs the style and script of that file and nothing else, whatever text of users
+#      is in the page. The policy names both by their digests.
+
+TEMPLATE = Path(__file__).with_name("web_page.html").read_text(encoding="utf-8")
+TEXT = "{{text}}"  # For browsers without scripts, the status in plain text.
+
+
+def _digest(tag: str) -> str:
+    found = re.search(f"<{tag}>(.*?)</{tag}>", TEMPLATE, re.DOTALL)
+    assert found is not None
+    digest = base64.b64encode(hashlib.sha256(found[1].encode()).digest()).decode()
+    return f"{tag}-src 'sha256-{digest}'"
+
+
+POLICY = "; ".join(
+    (
+        "default-src 'none'",
+        _digest("style"),
+        _digest("script"),
+        "connect-src 'self'",
+        "img-src data:",
+        "base-uri 'none'",
+        "form-action 'none'",
+    )
+)
+
+
+def web_page(text: str) -> str:
+    return TEMPLATE.replace(TEXT, html.escape(text))
+
+
+def wants_html(accept: str) -> bool:
+    """Whether the header Accept asks for HTML at least as much as for plain text."""
+    wanted = {"text/html": 0.0, "text/plain": 0.0}
+    for item in accept.split(","):
+        kind, *options = (part.strip().lower() for part in item.split(";"))
+        weight = next((part[2:] for part in options if part.startswith("q=")), "1")
+        if kind in wanted:
+            wanted[kind] = float(weight) if re.fullmatch(r"[01](\.\d*)?", weight) else 0.0
+    return 0 < wanted["text/html"] >= wanted["text/plain"]

@@ -26,7 +26,7 @@ Histories = dict[str, list[str]]
 
 
 def entry(at: float, member: str, effect: Emit) -> str:
-    """A line as runtime/telemetry/event_log.py writes it."""
+    """A line as EventLog in runtime/member.py writes it."""
     told = {
         "time": stamp(datetime.fromtimestamp(BEGIN + at, UTC)),
         "member": member,

@@ -25,7 +25,7 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.core.versions import Line, Version, contains, newer
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
-from hadelect.replication.errors import (
+from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     ParentReplacedError,
