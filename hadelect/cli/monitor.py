@@ -14,7 +14,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 from email.message import EmailMessage
 from email.policy import SMTP
 from itertools import chain
@@ -47,7 +47,7 @@ from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.disk import NewerError
 from hadelect.runtime.admin.health import RUNNING, hold_warning
 from hadelect.runtime.admin.status import stamp_of
-from hadelect.runtime.clock import stamp
+from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.telemetry.history import Excerpt, entry_of
 
 MOST_AT_ONCE = 100  # Failures in one announcement; the next run announces the others.
@@ -206,7 +206,7 @@ class Look:
 async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Look:
     """Read what is new, and judge all that is known."""
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
-    since = stamp(datetime.fromtimestamp(memory.since, UTC))
+    since = stamp_at(memory.since)
     histories, answers = await asyncio.gather(
         asyncio.gather(*(one.new_lines("" if one.cursor else since) for one in readers)),
         ask_all(pool),
@@ -285,10 +285,8 @@ def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
 
 
 def _time(text: str, now: float) -> float:
-    try:
-        return min(datetime.fromisoformat(text).timestamp(), now)
-    except (ValueError, OverflowError):
-        return now
+    at = seconds_of(text)
+    return now if at is None else min(at, now)
 
 
 # --- Announcing: by mail, or by the administrator's own command ---
@@ -387,7 +385,7 @@ def _report(since: float, shown: Iterable[Known], look: Look, problems: Iterable
     ordered, present = _worst_first(shown), look.present
     worst = _word(ordered[0]) if ordered else ""
     status = worst if worst in {"critical", "warning"} else "warning" if present.missing else "ok"
-    begin = stamp(datetime.fromtimestamp(since, UTC))
+    begin = stamp_at(since)
     summary = f"nothing failed since {begin}"
     if ordered:
         summary = ("over: " if worst == "over" else "") + _summary(ordered)

@@ -13,13 +13,13 @@ import re
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
 from enum import Enum
 from itertools import islice
 from typing import Any
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.vocabulary import MAX_TERM, Cause, Role
+from hadelect.runtime.clock import seconds_of
 
 # --- What a line of a history means ---
 #
@@ -125,9 +125,8 @@ class Source:
 
 def event_of(entry: Mapping[str, Any], source: Source) -> Event | None:
     """`entry` is a line that runtime.telemetry.history has checked."""
-    try:
-        at = datetime.fromisoformat(entry["time"]).timestamp() - source.ahead
-    except (ValueError, OverflowError):
+    at = seconds_of(entry["time"])
+    if at is None:
         return None
     because, cause = entry["because"], entry.get("cause")
     found = _kind_of(entry, because)
@@ -135,7 +134,7 @@ def event_of(entry: Mapping[str, Any], source: Source) -> Event | None:
         return None
     kind, facts = found
     return Event(
-        at=min(at, source.now) - float(facts.get("silence") or 0),
+        at=min(at - source.ahead, source.now) - float(facts.get("silence") or 0),
         member=source.member,  # What a line claims does not count.
         kind=kind,
         term=max(0, min(entry["term"], MAX_TERM)),

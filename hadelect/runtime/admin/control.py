@@ -197,6 +197,13 @@ class CommandDeps:
     patience: Callable[[], float]  # Seconds for a handover when the operator names none.
     reload: Callable[[str], Awaitable[Outcome]]
 
+    async def channel(self, name: Name, seconds: float) -> grpc.aio.Channel:
+        """A new connection to a member. `seconds`: for finding its address. Raises Unresolvable."""
+        rules = self.driver.rules
+        endpoint = self.book.endpoint(name) or await self.book.refresh(name, seconds)
+        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
+        return transport.dial(endpoint, self.book.host(name), options, self.tls)
+
 
 class Commands:
     def __init__(self, deps: CommandDeps) -> None:
@@ -505,12 +512,8 @@ class Commands:
         wire, rules = self._deps.wire, self._rules
         request.pool, request.sender = rules.identity.pool, self.me
         request.protocol, request.identity_digest = PROTOCOL, wire.digest
-        book = self._deps.book
-        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
         try:
-            endpoint = book.endpoint(to) or await book.refresh(to, FORWARD_SLACK)
-            host = book.host(to)
-            async with transport.dial(endpoint, host, options, self._deps.tls) as channel:
+            async with await self._deps.channel(to, FORWARD_SLACK) as channel:
                 call = channel.unary_unary(
                     OPERATE,
                     request_serializer=OperateRequest.SerializeToString,

@@ -10,7 +10,6 @@ import re
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Any
 
@@ -23,8 +22,7 @@ from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime.admin.control import CommandDeps
 from hadelect.runtime.admin.status import leads_or_follows
-from hadelect.runtime.clock import stamp
-from hadelect.runtime.net import transport
+from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.net.transport import Unresolvable, reason
 from hadelect.runtime.telemetry.history import Busy, Excerpt, HistoryReader, entry_of
 
@@ -77,7 +75,7 @@ def lines_of(member: str, texts: Iterable[str], ahead: float) -> Iterator[Line]:
     """`ahead`: by how many seconds the clock of `member` is ahead of ours."""
     for text in texts:
         entry = entry_of(text)
-        at = _time_of(entry["time"]) if entry else None
+        at = seconds_of(entry["time"]) if entry else None
         if entry and at is not None:
             yield Line(
                 at=at - ahead,
@@ -89,13 +87,6 @@ def lines_of(member: str, texts: Iterable[str], ahead: float) -> Iterator[Line]:
                 because=entry["because"][:LONGEST_TEXT],
                 operator=str(entry.get("operator") or "")[:LONGEST_TEXT],
             )
-
-
-def _time_of(text: str) -> float | None:
-    try:
-        return datetime.fromisoformat(text).timestamp()
-    except (ValueError, OverflowError):
-        return None
 
 
 def leaders(lines: Sequence[Line], leader: str | None, now: float) -> list[Period]:
@@ -198,13 +189,13 @@ def timeline_dict(lines: Iterable[Line], leader: str | None, now: float) -> dict
     begin = now - DAY
     ordered = sorted((line for line in lines if line.at >= begin), key=lambda line: line.at)
     return {
-        "from": _text(begin),
-        "until": _text(now),
+        "from": stamp_at(begin),
+        "until": stamp_at(now),
         "leaders": [
             {
                 "member": one.member,
-                "since": one.since and _text(one.since),
-                "until": one.until and _text(one.until),
+                "since": one.since and stamp_at(one.since),
+                "until": one.until and stamp_at(one.until),
                 "until_is_exact": one.is_exact,
                 "cause": one.cause or None,
                 "because": _without_name(one.because, one.operator) or None,
@@ -214,7 +205,7 @@ def timeline_dict(lines: Iterable[Line], leader: str | None, now: float) -> dict
         ],
         "changes": [
             {
-                "time": _text(line.at),
+                "time": stamp_at(line.at),
                 "member": line.member,
                 "because": _without_name(line.because, line.operator),
                 "operator": line.operator or None,
@@ -222,10 +213,6 @@ def timeline_dict(lines: Iterable[Line], leader: str | None, now: float) -> dict
             for line in others(ordered)[-MOST:]
         ],
     }
-
-
-def _text(at: float) -> str:
-    return stamp(datetime.fromtimestamp(at, UTC))
 
 
 def _without_name(because: str, operator: str) -> str:
@@ -306,7 +293,7 @@ class PoolHistory:
 
     async def _read_one(self, name: Name) -> Known:
         known = replace(self._known.get(name, Known()), trouble="")
-        since = _text(time.time() - DAY)
+        since = stamp_at(time.time() - DAY)
         try:
             async with asyncio.timeout(ANSWER_SECONDS):
                 more = True
@@ -328,9 +315,7 @@ class PoolHistory:
             return await self._archive.read(cursor, since), 0.0
         if not reaches(rules, deps.driver.state.peer(name), deps.driver.now):
             raise Unresolvable("it is not reached")
-        endpoint = deps.book.endpoint(name) or await deps.book.refresh(name, ANSWER_SECONDS)
-        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
-        async with transport.dial(endpoint, deps.book.host(name), options, deps.tls) as channel:
+        async with await deps.channel(name, ANSWER_SECONDS) as channel:
             sent = time.time()
             reply = await ControlStub(channel).History(HistoryRequest(cursor=cursor, since=since))
             took = time.time() - sent

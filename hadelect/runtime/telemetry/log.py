@@ -9,7 +9,6 @@ import os
 import queue
 import sys
 import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
 from io import TextIOWrapper
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import Generic, TextIO, TypeVar
 
 from hadelect.config.errors import printable
 from hadelect.config.model import LogSpec
+from hadelect.runtime.clock import stamp_at
 
 # --- Lines that a remote peer can trigger are rate-limited ---
 #
@@ -164,12 +164,6 @@ class Writer(threading.Thread):
             self.join(seconds)
 
 
-def stamp(created: float) -> str:
-    """Wall clock, ISO 8601 in UTC with milliseconds."""
-    whole = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(created))
-    return f"{whole}.{int(created % 1 * 1000):03d}Z"
-
-
 def fields_of(record: logging.LogRecord) -> Mapping[str, object]:
     fields: Mapping[str, object] = getattr(record, "fields", {})
     return fields
@@ -180,13 +174,13 @@ class TextFormat(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         mark = "" if record.levelno < logging.WARNING else "warning: "
-        return printable(f"{stamp(record.created)} {record.name} {mark}{record.getMessage()}")
+        return printable(f"{stamp_at(record.created)} {record.name} {mark}{record.getMessage()}")
 
 
 class JsonFormat(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         level = record.levelname.lower()
-        line = {"time": stamp(record.created), "level": level, "member": record.name}
+        line = {"time": stamp_at(record.created), "level": level, "member": record.name}
         return json.dumps({**line, "message": record.getMessage(), **fields_of(record)})
 
 
