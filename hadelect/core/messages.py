@@ -1,4 +1,4 @@
-"""The messages between members; `runtime/net/encoding.py` and `decoding.py` put them on the wire.
+"""The messages between members; `runtime/net/wire.py` puts them on the wire.
 
 `sent_at` is on the sender's clock. Receivers only send it back; they do not calculate with it.
 Every message travels in an envelope (pool, sender, protocol version, identity digest, config
