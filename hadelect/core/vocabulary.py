@@ -231,7 +231,7 @@ class Rules:
     replicates: bool = False  # A replication daemon beside each member copies the state.
     max_lag_ms: Millis = Millis(300_000)  # No planned handover to a member with an older copy.
 
-    # Fixed by the protocol (docs/developer/election.md), not configurable.
+    # Fixed by the protocol (docs/developer/election-timing.md), not configurable.
     round_ms: Millis = Millis(500)  # One election round: what an objection or a silent voter costs.
     stagger_ms: Millis = Millis(150)  # How long a member waits for each surviving senior.
     probe_gap_ms: Millis = Millis(50)  # Between two probes to a silent leader.
