@@ -166,7 +166,7 @@ def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         broadcast_death_proof(rules, state, event)
         new = state.leader if state.leader != rules.me else None
         commands.undo(rules, state, Cause.LOST_AUTHORITY, new, event.term)
-    if probe:  # Last: the next leader waits for what comes before.
+    if probe:  # Cancelled last, so that the Resign leaves first.
         state.do(Cancel(probe))
 
 

@@ -154,15 +154,15 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, standing: PeerSta
         if rival.term > state.term:
             yield_to(rules, state, rival, told_by)
     elif not outranks(rules, Leadership(state.term, rules.me), rival):
-        if itself or heard_again(rules, state, rival.leader, standing):
+        if itself or note_senior(rules, state, rival.leader, standing):
             yield_to(rules, state, rival, told_by)
     elif itself:  # Otherwise the other leader will hear of us, too.
         stay_leader(rules, state, rival, deaf=rules.me not in standing.hears)
 
 
-def heard_again(rules: Rules, state: Draft, rival: Name, standing: PeerState) -> bool:
-    """Mode none: whether a senior leader that others report was heard again since their first
-    report, which is noted. It may be dead: a member that was frozen reads old messages late.
+def note_senior(rules: Rules, state: Draft, rival: Name, standing: PeerState) -> bool:
+    """Mode none: note that others report a senior leader. True if it was heard again since their
+    first report. Until then it may be dead: a member that was frozen reads old messages late.
     """
     leading = state.leading
     assert leading is not None
@@ -251,7 +251,8 @@ def take_higher_term(rules: Rules, state: Draft) -> None:
     record = replace(
         state.record, term=term, vote=rules.me, led=term, promised_term=term, promised_to=rules.me
     )
-    state.leading = replace(leading, retitling=(term, state.persist(record)))
+    serial = state.persist(record)
+    state.leading = replace(leading, retitling=(term, serial))
 
 
 def on_term_durable(rules: Rules, state: Draft, written: Persisted) -> None:

@@ -188,7 +188,7 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
 def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bool:
     """Ack an Alive and renew the promise. The ack leaves once the disk knows leader and lease.
 
-    Returns False if this ack never leaves, because an earlier write is still under way.
+    Returns whether it leaves, now or after this write. If not, an earlier write is under way.
     """
     until = promise_end(state, leader, alive.lease_ms)
     longest = longest_owed(state, alive.lease_ms)

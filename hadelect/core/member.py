@@ -193,8 +193,9 @@ def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
     if type(event) is Reloaded:
         pool_config.on_new_file(own, state, event.rules)
         event = replace(event, rules=pool_config.rules_in_force(event.rules, state))
-    # A peer that was refused by the list that we had until now connects again.
-    if type(event) is not PeerRefused or state.record.config == before.record.config:
+    # A refusal by a list that has just been replaced is void: that peer connects again.
+    void = type(event) is PeerRefused and state.record.config != before.record.config
+    if not void:
         pool_config.update_peers(own, state)
         handle(pool_config.rules_in_force(own, state), state, event)
         pool_config.go_on(own, state)

@@ -182,7 +182,7 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     new = rules_in_force(own, state)
     # Who is removed may not hear the leader, and hears nobody else from now on.
     state.send([name for name in old.peers if name not in new.peers], OffersConfig(config))
-    state.config_serial = state.persist(state.record, Send(sender, HoldsConfig(config.id)))
+    write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
     if config.before is None and config.now != settings_of(old):
         state.tell(f"{in_words(config)}, says {sender}")
@@ -241,13 +241,18 @@ def may_have_known_others(rules: Rules, state: State) -> bool:
 
 
 def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
-    """Put it into the record, and know the peers that are in it. The caller writes the record."""
+    """Put it into the record, and know the peers that are in it. `write_config` must follow."""
     record = with_hold_time(own.me, state.record, config, state.now)
     owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))  # It may be acked meanwhile.
     state.record = replace(record, config=config, longest_lease_ms=owed)
     if own.replicates and state.replica is None and own.me in config.now.members:
         state.replica = UNKNOWN_YET  # It was a witness, which has no state.
     update_peers(own, state)
+
+
+def write_config(state: Draft, *then: Send) -> None:
+    """Until this write has ended, the value is not confirmed and no next one is offered."""
+    state.config_serial = state.persist(state.record, *then)
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
@@ -424,8 +429,7 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
 def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
     """Write a value that no leader has offered, then tell all peers."""
     set_config(rules, state, config)
-    offers = [Send(peer.name, OffersConfig(config)) for peer in state.peers]
-    state.config_serial = state.persist(state.record, *offers)
+    write_config(state, *[Send(peer.name, OffersConfig(config)) for peer in state.peers])
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
@@ -569,7 +573,7 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     if hold and hold.length_ms and not was_held and not awaited(own, offer):
         until = Millis(hold.asked_at + hold.length_ms)  # All voters have it, and wait longer.
         state.record = replace(state.record, held_until=until)
-    state.config_serial = state.persist(state.record)
+    write_config(state)
     if is_done:
         state.tell(in_words(config))
     if over and over.command:

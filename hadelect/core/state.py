@@ -302,7 +302,8 @@ class Draft(State, frozen=False):
         return cls(*astuple(state))
 
     def decision(self) -> Decision:
-        return Decision(State(*astuple(self)[:-1]), self.effects)
+        fields = astuple(self)  # Those of State, then `effects`.
+        return Decision(State(*fields[:-1]), fields[-1])
 
     def do(self, *effects: Effect) -> None:
         self.effects += effects
