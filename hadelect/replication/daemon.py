@@ -54,16 +54,17 @@ from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.threads import in_a_thread
 from hadelect.supervisor.linux import Notifier
 
-# --- The gRPC server ---
+# --- The gRPC servers ---
 #
-# One server listens on the REPLICATION_LIST port and on the Unix socket. Each call checks where it
-# came in. Calls of other services are counted and dropped (runtime/net/transport.py).
+# One listens on the REPLICATION_LIST port, another on the Unix socket: a flood at the port must not
+# keep HAD and operators out. Both have all methods, and each call checks where it came in. Calls of
+# other services are counted and dropped (runtime/net/transport.py).
 
 MAX_REQUEST = 128 << 10  # Bytes of one received message.
 CALLS = 32  # At once, on one connection.
-# Calls that wait for the event loop; gRPC refuses further ones. Each holds memory, even if its
-# caller is gone: with gRPC's own limit of 1,000 to 3,000, a flood of calls takes 50 MB.
-WAITING_CALLS = 192  # A stream and two transfers from each peer of the largest pool.
+# Calls of one method that wait for the event loop; gRPC cancels further ones. Each holds memory,
+# even if its caller is gone: with gRPC's own limit of 1,000 to 3,000, a flood takes 50 MB.
+WAITING_CALLS = 192  # Three from each peer of the largest pool.
 
 
 def server_options() -> transport.Options:
@@ -255,9 +256,8 @@ class Daemon:
         self._build_file_work(process.crashed)
         self.note_file = NoteFile(self.config.state_dir, self._warn)
         uploads = Uploads(ours, deps, self.book.host)
-        self._server = build_server(
-            self.peers, uploads, self.local, self.state_service, self.metrics
-        )
+        services = (self.peers, uploads, self.local, self.state_service, self.metrics)
+        self._port_server, self._socket_server = build_server(*services), build_server(*services)
         self._http: HttpServer | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -318,9 +318,11 @@ class Daemon:
         """Listen on the ports and boot the policy. Raises PortError, StoreError."""
         prepared = self._prepared
         noted = self.note_file.read()
-        ports.add_ports(self._server, prepared.place, prepared.tls, self.config.replication_socket)
+        ports.add_port(self._port_server, prepared.place, prepared.tls)
+        ports.add_socket(self._socket_server, self.config.replication_socket, "HAD_STATE_DIR")
         self._serve_http()
-        await self._server.start()
+        await self._port_server.start()
+        await self._socket_server.start()
         await self.state_view.refreshed()
         world = World(
             self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
@@ -363,7 +365,8 @@ class Daemon:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._server.stop(STOP_GRACE_SECONDS)
+        servers = (self._port_server, self._socket_server)
+        await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
         if self._http is not None:
             await in_a_thread(self._http.close)
         self.note_file.close()

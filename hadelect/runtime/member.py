@@ -183,7 +183,8 @@ class Member:
         config = prepared.config
         problems = []
         try:
-            ports.add_ports(self._server.grpc, prepared.place, prepared.tls, config.control_socket)
+            ports.add_port(self._server.grpc, prepared.place, prepared.tls)
+            ports.add_socket(self._server.grpc, config.control_socket)
         except PortError as error:
             problems.append(str(error))
         try:

@@ -1,15 +1,21 @@
 """Replication daemons that talk by real sockets; policy and store are small ones of the tests."""
 
+import asyncio
 import os
+import queue
 import socket
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 
+import grpc
 import pytest
 
 from hadelect.core.replication.events import Failure, Told
 from hadelect.core.versions import Line
 from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.replication.daemon import CALLS, WAITING_CALLS
 from hadelect.replication.peers import SIZE, Seal
 from hadelect.replication.wire import take_daemons
 from hadelect.runtime.net.wire import ProtocolError
@@ -295,3 +301,26 @@ def test_an_invalid_member_list_is_refused(one: pb.Daemon, other: pb.Daemon) -> 
     """No address, one seat or one name for two, a seat beyond all."""
     with pytest.raises(ProtocolError):
         take_daemons(pb.Daemons(daemons=[one, other]))
+
+
+async def test_a_flood_at_the_port_does_not_close_the_socket(tmp_path: Path) -> None:
+    """Calls beyond the limit are cancelled; an operator's call waits in a queue of its own."""
+    async with pool(tmp_path, count=1) as (one,):
+        port, path = one.daemon.spec.me.port, one.daemon.config.replication_socket
+        with ExitStack() as stack:
+
+            def connect(target: str) -> StateStub:
+                channel = grpc.insecure_channel(target, [("grpc.use_local_subchannel_pool", 1)])
+                grpc.channel_ready_future(stack.enter_context(channel)).result()
+                return StateStub(channel)
+
+            # Nothing is awaited until the operator has called: the daemon takes no call meanwhile.
+            operator, ended = connect(f"unix:{path}"), queue.SimpleQueue()
+            host = one.daemon.spec.me.host
+            strangers = [connect(f"{host}:{port}") for _ in range(WAITING_CALLS // CALLS + 2)]
+            flood = [stub.List.future(pb.StateRequest()) for stub in strangers * CALLS]
+            for call in flood:
+                call.add_done_callback(ended.put)
+            assert ended.get().code() is grpc.StatusCode.CANCELLED
+            asked = operator.List.future(pb.StateRequest())
+            await asyncio.to_thread(asked.result)

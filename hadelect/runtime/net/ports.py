@@ -73,10 +73,8 @@ def check_tcp(place: Place) -> None:
     _bound(place, socket.SOCK_STREAM).close()
 
 
-def add_ports(
-    server: grpc.aio.Server, place: Place, tls: Credentials | None, socket_path: Path
-) -> None:
-    """Open the TCP port and the Unix socket of the gRPC server. Raises PortError."""
+def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
+    """Open the TCP port of the gRPC server. Raises PortError."""
     try:
         if tls is None:
             server.add_insecure_port(place.text)
@@ -84,8 +82,6 @@ def add_ports(
             server.add_secure_port(place.text, tls.server)
     except RuntimeError:
         raise _in_use(place, "TCP", "address already in use") from None
-    named = place.variable == "HAD_LIST"
-    add_socket(server, socket_path, "HAD_CONTROL_SOCKET" if named else "HAD_STATE_DIR")
 
 
 def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL_SOCKET") -> None:
