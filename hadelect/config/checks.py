@@ -28,6 +28,7 @@ FOREGROUND = {
     "pbs_sched": "-D",
     "maui": "-d",
 }
+TWO_VOTERS = "with two voters majority survives no failure"
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -72,11 +73,7 @@ def voters(settings: Settings, config: Config) -> None:
             "HAD_LIST", f"must be at most {MOST_VOTERS} members and witnesses", "list fewer"
         )
     if config.arbitration == "majority" and len(config.members) > 1 and survives(config) == 0:
-        settings.warn(
-            "HAD_ARBITRATION",
-            "with two voters majority survives no failure",
-            "add a third member, or a HAD_WITNESS_LIST",
-        )
+        settings.warn("HAD_ARBITRATION", TWO_VOTERS, "add a third member, or a HAD_WITNESS_LIST")
     if config.arbitration == "none" and config.witnesses:
         settings.warn(
             "HAD_WITNESS_LIST",

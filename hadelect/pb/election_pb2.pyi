@@ -74,12 +74,13 @@ REFUSAL_INCOMPATIBLE: Refusal
 REFUSAL_OLD_CONFIG: Refusal
 
 class Envelope(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     IDENTITY_DIGEST_FIELD_NUMBER: _ClassVar[int]
     CONFIG_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    FILE_DIFFERS_FIELD_NUMBER: _ClassVar[int]
     HELLO_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
     ALIVE_FIELD_NUMBER: _ClassVar[int]
@@ -104,6 +105,7 @@ class Envelope(_message.Message):
     protocol: int
     identity_digest: str
     config_digest: str
+    file_differs: str
     hello: Hello
     report: Report
     alive: Alive
@@ -123,7 +125,7 @@ class Envelope(_message.Message):
     offers_config: PoolConfig
     holds_config: ConfigId
     proposes_lease: ProposesLease
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ...) -> None: ...
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold")

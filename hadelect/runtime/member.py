@@ -18,6 +18,7 @@ from grpc_health.v1.health import aio as health_aio
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 
 from hadelect import __version__
+from hadelect.config.checks import TWO_VOTERS
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
@@ -41,7 +42,9 @@ from hadelect.runtime.admin.status import (
     Facts,
     explain_dict,
     explain_reply,
+    file_warning,
     line_of,
+    own_file_difference,
     page,
     status_dict,
     status_of,
@@ -51,7 +54,8 @@ from hadelect.runtime.clock import wall_clock
 from hadelect.runtime.driver import Driver, Observer, Pulse, SupervisorPort, World
 from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
 from hadelect.runtime.lock_file import lock_port
-from hadelect.runtime.membership import difference, file_of, own_rules
+from hadelect.runtime.membership import file_of, own_rules, unlike
+from hadelect.runtime.memory import Voters
 from hadelect.runtime.net import ports, tls
 from hadelect.runtime.net.peers import Peers
 from hadelect.runtime.net.ports import Datagrams, PortError, add_socket
@@ -210,6 +214,7 @@ class Member:
         world = World(self, self.datagrams, store, supervisor, watching, beside)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
+        self._tell_of_file()
         if differs := self._file_differs():
             self.note(differs, warning=True)
 
@@ -340,10 +345,13 @@ class Member:
         self.book.know(rules.others + former)
         self.wire.follow(rules)
         self.peers.follow(rules, former)
+        if self.rules.is_voter and not rules.is_voter:
+            self.note(stranger(rules.me), warning=True)
         self.rules, self.alone = rules, not rules.others
         self.datagrams.follow(rules)
         self.watchers.rules = self._events.rules = rules
         self._facts = replace(self._facts, rules=rules)
+        self._tell_of_file()
         self._addresses_changed()
 
     def output(self, stream: str, line: str) -> None:
@@ -353,11 +361,11 @@ class Member:
 
     def status(self) -> StatusReply:
         """The pool as this member sees it. Any thread may call this."""
-        digests = {name: self.peers.link(name).config_digest for name in self.rules.others}
-        differs = self._file_differs()
-        own = (differs, self._refused_reload, tls.ends_soon(self._prepared.tls))
+        links = [self.peers.link(name) for name in self.rules.others]
+        digests = {link.name: link.config_digest for link in links}
+        own = (self._not_agreed(), self._refused_reload, tls.ends_soon(self._prepared.tls))
         files = (self.log.trouble, self._prepared.history.trouble)
-        warnings = [*self._facts.warnings, *filter(None, own + files), *self._for_next_start()]
+        warnings = [*self._file_warnings(), *filter(None, own + files), *self._for_next_start()]
         if self._replication is not None and self._replication.asides:
             warnings.append(self._replication.warning())
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
@@ -367,14 +375,35 @@ class Member:
             if not peer.refused_because and peer.name != LOCK:
                 stands_ms = Millis(self.rules.refused_ms + self.rules.lease_ms)
                 warnings += self.peers.link(peer.name).warnings(stands_ms)
-        facts = replace(self._facts, warnings=tuple(warnings))
-        return status_of(facts, digests, self.driver.state, self.driver.now)
+        other_files = tuple((link.name, link.file_differs) for link in links)
+        facts = replace(self._facts, warnings=tuple(warnings), other_files=other_files)
+        reply = status_of(facts, digests, self.driver.state, self.driver.now)
+        reply.replication = self._hello.replication
+        return reply
+
+    def _file_warnings(self) -> list[str]:
+        """Without the warning of two voters, if only an outdated file has so few."""
+        is_outdated = len(self.rules.voters) > len(self._facts.file.voters)
+        return [text for text in self._facts.warnings if not (is_outdated and TWO_VOTERS in text)]
 
     def _file_differs(self) -> str:
+        """How the file differs from what is in force, with the remedy; "" = it does not."""
+        differs = own_file_difference(self._facts, self.driver.state)
+        return self._not_agreed() or (
+            differs and file_warning([self.rules.me], differs, self.rules)
+        )
+
+    def _not_agreed(self) -> str:
+        """The warning of a machine that is on no agreed list; "" = there is none."""
         if not self.rules.is_voter:
             return stranger(self.rules.me)
-        voters = self._prepared.membership.voters
-        return difference(self._facts.file, self.driver.state, voters)
+        if self.driver.state.record.config is not None:
+            return ""
+        file = self._facts.file
+        return unlike(Voters(file.members, file.witnesses), self._prepared.membership.voters)
+
+    def _tell_of_file(self) -> None:
+        self.wire.tell_of_file(own_file_difference(self._facts, self.driver.state))
 
     def _for_next_start(self) -> list[str]:
         """What a reload has changed and the running controllee was started without."""
@@ -429,6 +458,7 @@ class Member:
         self.peers.reloaded(config.connection_timeout)
         waiting = [str(item) for item in outcome.differences if item.change is Change.RESTART]
         self._facts = replace(self._facts, file=file_of(found.config))
+        self._tell_of_file()
         kept = self._file_differs()
         if not kept:  # What differs in the lists is in force already.
             self.config = with_agreed_lists(config, found.config)

@@ -12,7 +12,6 @@ from hadelect.config.errors import Refused
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
 from hadelect.core.frozen import dataclass
-from hadelect.core.state import State
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
@@ -126,31 +125,8 @@ def file_of(config: Config) -> PoolSettings:
     return PoolSettings(wanted.members, wanted.witnesses, (), millis(config.lease))
 
 
-def difference(file: PoolSettings, state: State, voters: Voters) -> str:
-    """How the file differs from what is in force, with the remedy; "" = it does not.
-
-    `voters`: the list from the disk, which counts until the pool has agreed on one.
-    """
-    agreed = state.record.config
-    if agreed is None:
-        return unlike(Voters(file.members, file.witnesses), voters)
-    now, differs = agreed.now, []
-    if (file.members, file.witnesses) != (now.members, now.witnesses):
-        ours, theirs = (" ".join((*one.members, *one.witnesses)) for one in (file, now))
-        differs.append(f"lists {ours}, the pool agreed on {theirs}")
-    if file.lease_ms != now.lease_ms:
-        ours, theirs = (f"{one.lease_ms / 1000:g} s" for one in (file, now))
-        differs.append(f"has HAD_LEASE_DURATION = {ours}, the pool agreed on {theirs}")
-    if not differs:
-        return ""
-    return (
-        f"the configuration of this machine {' and '.join(differs)}: correct the file; or, if the"
-        " file is right, change the pool: `hadelect member apply`"
-    )
-
-
 def unlike(wanted: Voters, voters: Voters) -> str:
-    """The same before the pool has agreed on a list."""
+    """How the file differs from the list on disk, which counts until the pool agrees on one."""
     if wanted == voters:
         return ""
     return (

@@ -13,7 +13,8 @@ import grpc.aio
 from hadelect.config.errors import Refused, printable
 from hadelect.config.values import address
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import dataclass, replace
+from hadelect.core.pool_config import force_refusal
 from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon
 from hadelect.core.resign import MOST_SAID
@@ -182,6 +183,7 @@ MAX_REASON = 500
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
 REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
+NOT_KNOWN = "not known: ask `hadelect member list`"  # The core begins its answer so, too.
 HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
 
 
@@ -203,6 +205,12 @@ class CommandDeps:
         endpoint = self.book.endpoint(name) or await self.book.refresh(name, seconds)
         options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
         return transport.dial(endpoint, self.book.host(name), options, self.tls)
+
+
+@dataclass(frozen=True, slots=True)
+class Leases:
+    file: Millis  # As it is used: a lease that is too long is shortened.
+    pool: Millis
 
 
 class Commands:
@@ -405,11 +413,13 @@ class Commands:
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
         because = _because(request.reason, request.operator, "no reason given")
-        patience = self._deps.patience()
+        patience, lost = self._deps.patience(), tuple(map(Name, request.lost))
+        if lost and request.dry_run:
+            return self._try_force(ForcePool(0, lost, because))
 
         def event(number: int) -> ChangePool | ForcePool:
-            if request.lost:
-                return ForcePool(number, tuple(map(Name, request.lost)), because)
+            if lost:
+                return ForcePool(number, lost, because)
             members = tuple(map(Name, request.members))
             witnesses = tuple(map(Name, request.witnesses))
             seen = (Term(request.seen_term), request.seen_number)
@@ -426,7 +436,13 @@ class Commands:
             return self._reply(False, str(refused))
         except TimeoutError:
             return self._late(patience)
-        return self._reply(answer.ok, answer.text)
+        return self._reply(answer.ok, answer.text, late=answer.text.startswith(NOT_KNOWN))
+
+    def _try_force(self, asked: ForcePool) -> CommandReply:
+        state = replace(self._driver.state, now=self._driver.now)
+        if refusal := force_refusal(self._rules, state, asked):
+            return self._reply(False, refusal)
+        return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
         because = _because(request.reason, request.operator, "no reason given")
@@ -479,12 +495,33 @@ class Commands:
             if hold and leads and 0 < hold.until <= time.time():
                 await self._hold(HoldRequest(reason="its time is over"))
 
-    async def agree_on_lease(self, reply: ReloadReply) -> None:
-        """A changed lease holds once the pool has agreed on it: say whether it has."""
-        lease = next((item for item in reply.variables if item.name == LEASE), None)
-        if lease is None or self._driver.state.record.config is None:
+    def leases(self) -> Leases:
+        return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
+
+    async def agree_on_lease(self, reply: ReloadReply, before: Leases) -> None:
+        """Say what a reload means for the lease of the pool. Only a changed file proposes one."""
+        if not reply.ok or self._driver.state.record.config is None:
             return
         wanted = self._driver.own.lease_ms
+        lease = next((item for item in reply.variables if item.name == LEASE), None)
+        if wanted == before.pool:
+            if lease is not None:
+                lease.remedy = "the pool has this lease already"
+            return
+        if lease is None:
+            lease = reply.variables.add(name=LEASE, outcome="applied")
+        lease.old, lease.new = f"{before.pool / 1000:g}", f"{wanted / 1000:g}"
+        if wanted != before.file:
+            await self._wait_for_lease(lease, wanted)
+            return
+        lease.outcome = "kept"
+        lease.remedy = (
+            "the pool goes by the lease that it agreed on; to let it take this one:"
+            " `hadelect member apply`"
+        )
+
+    async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
+        """A changed lease holds once the pool has agreed on it: say whether it has."""
 
         def is_agreed(state: State) -> bool:
             config = state.record.config
@@ -521,6 +558,10 @@ class Commands:
                 )
                 reply: CommandReply = await call(request, timeout=wait + FORWARD_SLACK)
         except (grpc.aio.AioRpcError, Unresolvable) as error:
+            changes = request.HasField("change_members") and not request.change_members.dry_run
+            if changes and _may_have_arrived(error):  # The next leader may finish the change.
+                text = f"{NOT_KNOWN} ({to} did not answer: {reason(error)})"
+                return self._reply(False, text, late=True)
             return self._reply(False, f"{to} could not be asked: {reason(error)}")
         return reply
 
@@ -529,16 +570,23 @@ class Commands:
         return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
 
     def _late(self, waited: float) -> CommandReply:
-        reply = self._reply(False, f"not over after {waited:g} s, it goes on: see `status`")
-        reply.late = True
-        return reply
+        return self._reply(
+            False, f"not over after {waited:g} s, it goes on: see `status`", late=True
+        )
 
-    def _reply(self, ok: bool, text: str) -> CommandReply:
+    def _reply(self, ok: bool, text: str, *, late: bool = False) -> CommandReply:
         state = self._driver.state
         now = self._driver.now
         leader = state.leader if leads_or_follows(state, now) else None
         paused = held_in_words(self._rules, state, now)
-        return CommandReply(ok=ok, text=text, leader=leader or "", paused=paused)
+        return CommandReply(ok=ok, text=text, leader=leader or "", late=late, paused=paused)
+
+
+def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
+    """Whether the other member may have begun a command whose call has failed."""
+    if isinstance(error, Unresolvable) or error.code() is grpc.StatusCode.PERMISSION_DENIED:
+        return False
+    return not (error.details() or "").startswith("failed to connect")
 
 
 def _because(why: str, operator: str, otherwise: str) -> str:
@@ -658,13 +706,14 @@ class ControlService(ControlServicer):
 
     async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
         await self._require_socket(context)
+        before = self._commands.leases()
         try:
             async with asyncio.timeout(RELOAD_SECONDS):
                 reply = reply_of(await self._reload(request.operator))
         except TimeoutError:
             hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
             return ReloadReply(ok=False, problems=[hangs])
-        await self._commands.agree_on_lease(reply)
+        await self._commands.agree_on_lease(reply, before)
         return reply
 
     async def _require_socket(self, context: Any) -> None:

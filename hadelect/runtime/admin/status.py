@@ -57,13 +57,14 @@ Digests = Mapping[Name, str]  # Configuration digests that the peers have sent s
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Facts that only a reload changes."""
+    """What a member knows besides the state of its core."""
 
     rules: Rules
     version: str
     config_digest: str
     file: PoolSettings  # What the file of this member proposes.
     warnings: tuple[str, ...] = ()
+    other_files: tuple[tuple[Name, str], ...] = ()  # How each peer says that its file differs.
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
@@ -128,6 +129,35 @@ def _proposal(settings: PoolSettings) -> PoolProposal:
         members=settings.members,
         witnesses=settings.witnesses,
         lease_seconds=settings.lease_ms / 1000,
+    )
+
+
+def file_difference(file: PoolProposal, now: PoolProposal) -> str:
+    """What a file says otherwise than the pool agreed on, in a few words; "" = nothing."""
+    ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
+    lacks = [name for name in theirs if name not in ours]
+    more = [name for name in ours if name not in theirs]
+    said = [f"lacks {' '.join(lacks)}"] if lacks else []
+    said += [f"also has {' '.join(more)}"] if more else []
+    if not said and (file.members, file.witnesses) != (now.members, now.witnesses):
+        said = [f"another order: {' '.join(ours)}"]
+    if file.lease_seconds != now.lease_seconds:
+        said.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
+    return ", ".join(said)
+
+
+def own_file_difference(facts: Facts, state: State) -> str:
+    """The same for the file of this member; "" also before the pool has agreed on anything."""
+    agreed = _agreement(facts, state)
+    return file_difference(agreed.file, agreed.now) if agreed else ""
+
+
+def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
+    """`differs`: how the files of these members differ."""
+    return (
+        f"the file of {', '.join(names)} differs from the lists and the lease"
+        f" ({seconds(rules.lease_ms):g} s) that the pool agreed on: {differs}; correct it and type"
+        " `hadelect reload` there, or, if it is right, `hadelect member apply`"
     )
 
 
@@ -248,13 +278,29 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
 def _other_configurations(
     facts: Facts, digests: Digests, state: State, now: Millis
 ) -> Iterator[str]:
-    """One line for all that differ from the usual one. The text is the same on every member."""
+    """The texts are the same on every member.
+
+    A digest covers the lists and the lease, too. So only files that agree in these are compared.
+    """
     rules = facts.rules
-    known = {name: digests.get(name) for name in reached(rules, state, now)}
-    known[rules.me] = facts.config_digest
-    groups: dict[str, list[Name]] = {}
+    there = {rules.me, *reached(rules, state, now)}
+    files = {**dict(facts.other_files), rules.me: own_file_difference(facts, state)}
+    known = {**digests, rules.me: facts.config_digest}
+    alike: dict[str, list[Name]] = {}
     for name in rules.voters:
-        if digest := known.get(name):
+        if name in there:
+            alike.setdefault(files.get(name, ""), []).append(name)
+    for differs, names in alike.items():
+        if differs:
+            yield file_warning(names, differs, rules)
+        yield from _other_digests(names, known)
+
+
+def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
+    """One line for all that differ from the usual one."""
+    groups: dict[str, list[Name]] = {}
+    for name in names:
+        if digest := digests.get(name):
             groups.setdefault(digest, []).append(name)
     if len(groups) > 1:
         usual = max(groups, key=lambda digest: len(groups[digest]))

@@ -82,6 +82,7 @@ class Link:
         self.life = ""
         self.address = ""  # Without the port.
         self.config_digest = ""  # "" until it is heard.
+        self.file_differs = ""  # From the agreed lists and lease, in its own words.
         # Silence, by the loop's clock.
         self._heard_at = 0.0
         self._beats = False  # The last message heard was an Alive or AliveAck.
@@ -299,7 +300,7 @@ class Link:
         if self._beats:
             self._pace = now - self._beat_at if self._beat_at else 0.0
             self._beat_at = now
-        self.config_digest = opened.config_digest
+        self.config_digest, self.file_differs = opened.config_digest, opened.file_differs
         self.wanted.clear()
         self._local.listener.hear(Received(self.name, message))
 

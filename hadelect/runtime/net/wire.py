@@ -64,6 +64,7 @@ class Opened:
     identity_digest: str
     config_digest: str
     message: core.Message
+    file_differs: str = ""
 
 
 def identity_digest(identity: Identity) -> str:
@@ -91,6 +92,7 @@ class Wire:
         self.digest = identity_digest(identity)
         self._me = me
         self._config_digest = config_digest
+        self._file_differs = ""
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
 
@@ -107,6 +109,11 @@ class Wire:
         self._config_digest = config_digest
         self._last = None
 
+    def tell_of_file(self, differs: str) -> None:
+        """Say in every envelope from now on how our file differs from what the pool agreed on."""
+        self._file_differs = differs[:MAX_WORDS]
+        self._last = None
+
     def encode(self, message: core.Message) -> bytes:
         """Encode a message. The last result is kept, as one message often goes to several peers."""
         if self._last is not None and self._last[0] is message:
@@ -117,6 +124,7 @@ class Wire:
             protocol=PROTOCOL,
             identity_digest=self.digest,
             config_digest=self._config_digest,
+            file_differs=self._file_differs,
         )
         put(envelope, message)
         data = envelope.SerializeToString()
@@ -141,6 +149,7 @@ class Wire:
             identity_digest=text(envelope.identity_digest, "identity_digest"),
             config_digest=text(envelope.config_digest, "config_digest", least=0),
             message=take(envelope),
+            file_differs=words(envelope.file_differs, "file_differs"),
         )
         if not isinstance(opened.message, core.Hello):
             self._check_membership(opened)
