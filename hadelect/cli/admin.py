@@ -101,12 +101,14 @@ def operator() -> str:
         return f"uid {os.getuid()}"
 
 
-def print_reply(reply: CommandReply | OrderReply, form: str) -> Exit:
-    """Print what was done, or the reason of a refusal on stderr; there, also that it is paused."""
+def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> Exit:
+    """Print what was done, or the reason of a refusal on stderr; there, also that it is paused.
+
+    `more`: further keys of the JSON.
+    """
     late = False
-    more: dict[str, object] = {}
     if isinstance(reply, CommandReply):
-        late, more = reply.late, {"leader": reply.leader or None, "late": reply.late}
+        late, more = reply.late, {"leader": reply.leader or None, "late": reply.late, **more}
         if reply.paused:
             print_line(f"hadelect: {reply.paused}", err=True)
     if form == "json":

@@ -10,14 +10,22 @@ import asyncio
 import functools
 import json
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from dataclasses import asdict, dataclass, field
 from typing import Any, NoReturn
 
 import click
 
 from hadelect import __version__
 from hadelect.cli.admin import ORDER_SECONDS, move, print_reply, send, with_exit_codes
-from hadelect.cli.client import ask_all, send_here, warn_of_hold
+from hadelect.cli.client import (
+    NoAnswer,
+    ask_all,
+    ask_member,
+    credentials_of,
+    send_here,
+    warn_of_hold,
+)
 from hadelect.cli.options import (
     Command,
     ConfigSource,
@@ -26,11 +34,13 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.cli.targets import meant, pool_of, pool_to_change
+from hadelect.cli.targets import loaded, meant, pool_of, pool_to_change
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
+from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
+from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
     ChangeMembersRequest,
@@ -41,8 +51,13 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
+from hadelect.runtime.admin.status import file_difference
 
 STATUS_SECONDS = 10.0
+NEWCOMER_SECONDS = 3.0  # For the status of a machine that is to be added.
+FIRST_RELEASE = "0.1.0"  # It cannot take an agreed list.
+
+Replies = dict[str, StatusReply]  # By the member that answered.
 
 
 @click.group()
@@ -61,8 +76,8 @@ def list_members(source: ConfigSource, form: str) -> None:
 
     Exit code: 0 all files say the same, 1 one differs or was not seen, 3 no member here to ask.
     """
-    status, files = asyncio.run(_list(pool_of(source)))
-    rows = [_row(each, status, files) for each in status.members]
+    status, replies = asyncio.run(_list(pool_of(source)))
+    rows = [_row(each, status, replies) for each in status.members]
     if form == "json":
         click.echo(json.dumps(_list_dict(status.agreed, rows), indent=2))
     else:
@@ -70,10 +85,21 @@ def list_members(source: ConfigSource, form: str) -> None:
     sys.exit(Exit.OK if all(row["file"] == "the same" for row in rows) else Exit.DEGRADED)
 
 
-async def _list(pool: PoolView) -> tuple[StatusReply, dict[str, PoolProposal]]:
+async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
     status = await _status(pool)
     await warn_of_hold(pool.control_socket)
-    return status, await _files(pool, status.agreed.now)
+    replies = await _ask_voters(pool, status.agreed.now)
+    if _is_member(status):
+        return status, replies
+    # The members do not talk to this machine: it knows neither who runs, nor a later list.
+    print_line(f"hadelect: {stranger(status.answered_by)}", err=True)
+    members = filter(_is_member, replies.values())
+    status = max(members, key=lambda one: (one.agreed.term, one.agreed.number), default=status)
+    return status, await _ask_voters(pool, status.agreed.now)
+
+
+def _is_member(reply: StatusReply) -> bool:
+    return any(row.member == reply.answered_by for row in reply.members)
 
 
 async def _status(pool: PoolView) -> StatusReply:
@@ -94,36 +120,24 @@ def _is_other(version: str) -> bool:
     return version not in {"", __version__}
 
 
-async def _files(pool: PoolView, whose: PoolProposal) -> dict[str, PoolProposal]:
-    """What the file of each member proposes, of those that answer. Raises Failure."""
-    members, witnesses = (tuple(map(_address, names)) for names in (whose.members, whose.witnesses))
+async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
+    """The status by each of them that answers and knows an agreed list. Raises Failure."""
+    members, witnesses = (tuple(map(_address, names)) for names in (lists.members, lists.witnesses))
     replies = (await ask_all(changed(pool, members=members, witnesses=witnesses))).replies
-    return {reply.answered_by: reply.agreed.file for reply in replies if reply.HasField("agreed")}
+    return {reply.answered_by: reply for reply in replies if reply.HasField("agreed")}
 
 
-def _row(each: MemberStatus, status: StatusReply, files: dict[str, PoolProposal]) -> dict[str, Any]:
-    proposed = files.get(each.member)
+def _row(each: MemberStatus, status: StatusReply, replies: Replies) -> dict[str, Any]:
+    file = "not seen"
+    if reply := replies.get(each.member):
+        file = file_difference(reply.agreed.file, status.agreed.now) or "the same"
     return {
         "member": each.member,
         "priority": each.priority if each.HasField("priority") else None,
         "votes": each.reachable and not each.mute,
         "reachable": each.reachable,
-        "file": _difference(proposed, status.agreed.now) if proposed else "not seen",
+        "file": file,
     }
-
-
-def _difference(file: PoolProposal, now: PoolProposal) -> str:
-    """What a file says otherwise, in a few words."""
-    ours, theirs = _voters(file), _voters(now)
-    lacks = [name for name in theirs if name not in ours]
-    more = [name for name in ours if name not in theirs]
-    said = [f"lacks {' '.join(lacks)}"] if lacks else []
-    said += [f"also has {' '.join(more)}"] if more else []
-    if not said and (file.members, file.witnesses) != (now.members, now.witnesses):
-        said = [f"another order: {' '.join(ours)}"]
-    if file.lease_seconds != now.lease_seconds:
-        said.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
-    return ", ".join(said) or "the same"
 
 
 def _list_dict(agreed: Agreement, rows: list[dict[str, Any]]) -> dict[str, Any]:
@@ -154,10 +168,13 @@ def _voters(proposal: PoolProposal) -> list[str]:
 # --- Change ---
 
 
-def change(wanted: Callable[..., PoolProposal]) -> Command:
+dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
+
+
+def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
     """A command that changes the members. `wanted` makes the new lists from those agreed on."""
 
-    @click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
+    @dry_run_option
     @reason_option()
     @format_option
     @config_options
@@ -173,10 +190,12 @@ def change(wanted: Callable[..., PoolProposal]) -> Command:
     ) -> NoReturn:
         pool = pool_to_change(source)
         status = asyncio.run(_status(pool))
+        if takes_file:
+            _require_reloaded(source, pool, status.agreed.file)
         new, now = wanted(status.agreed, **given), status.agreed.now
         if new == now:
             text = "the pool has these members and this lease already"
-            sys.exit(print_reply(CommandReply(ok=True, text=text), form))
+            _end(CommandReply(ok=True, text=text), Result(dry_run=dry_run), form)
         request = ChangeMembersRequest(
             members=new.members,
             witnesses=new.witnesses,
@@ -187,25 +206,23 @@ def change(wanted: Callable[..., PoolProposal]) -> Command:
             dry_run=dry_run,
             reason=reason,
         )
-        reply = asyncio.run(_ask_for(pool, status, request))
-        code = print_reply(reply, form)
-        if reply.ok and form != "json":
-            _print_consequences(pool, status, new, dry_run=dry_run)
-        sys.exit(code)
+        reply, result = asyncio.run(_change(pool, status, new, request))
+        _end(reply, result, form)
 
     return with_exit_codes(run)
 
 
-def _print_consequences(
-    pool: PoolView, status: StatusReply, new: PoolProposal, *, dry_run: bool
-) -> None:
-    if status.arbitration == "majority":
-        _print_survived(len(new.members), len(new.witnesses))
-    if not dry_run:
-        gone = [row.member for row in status.members if row.member not in _voters(new)]
-        if gone:
-            print_line(f"no member any more, stop `hadelect had` there: {' '.join(gone)}")
-        _print_files(pool, new)
+def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
+    """Raises Failure unless the file still says what the member has `read` in it."""
+    lease = loaded(load_lease, source.path, source.settings)
+    lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
+    same_lease = abs(lease - read.lease_seconds) < 0.001  # The member counts whole milliseconds.
+    if lists != [list(read.members), list(read.witnesses)] or not same_lease:
+        text = (
+            "nothing was done: the file has changed since the member on this machine read it;"
+            " type `hadelect reload` first"
+        )
+        raise Failure(text, Exit.REFUSED)
 
 
 @member.command()
@@ -262,23 +279,98 @@ def replace(agreed: Agreement, old: str, new: str) -> PoolProposal:
 
 
 @member.command()
-@change
+@functools.partial(change, takes_file=True)
 def apply(agreed: Agreement) -> PoolProposal:
     """Let the pool take HAD_LIST, HAD_WITNESS_LIST and HAD_LEASE_DURATION of this machine's file.
 
     For those who write files by Ansible or Puppet: files everywhere, `hadelect reload` everywhere,
-    then this once.
+    then this once. It is refused if the file has changed since the last reload.
     """
     return agreed.file
 
 
-async def _ask_for(
+async def _change(
+    pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
+) -> tuple[CommandReply, "Result"]:
+    """Look at the new machines, then ask the leader. Raises Failure."""
+    names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
+    newcomers = await _ask_newcomers(pool, names)
+    for name, answer in newcomers.items():
+        if refusal := _newcomer_refusal(name, answer, status, request):
+            return CommandReply(ok=False, text=refusal), Result(dry_run=request.dry_run)
+    early = await _hand_over_first(pool, status, request)
+    if early is not None and not early.ok:
+        return early, Result(dry_run=request.dry_run)
+    reply = early or await _send_change(pool, request)
+    # Without --force the leader has heard each of them, or would have to.
+    running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
+    alive = _reachable(status) + (running if request.force else names)
+    return reply, await _result(pool, status, new, request, reply, alive)
+
+
+async def _ask_newcomers(pool: PoolView, names: list[str]) -> dict[str, StatusReply | NoAnswer]:
+    """The status by each machine that is to be added; nothing if this user may not ask them."""
+    if not names:
+        return {}
+    try:
+        credentials = credentials_of(pool.tls)
+    except Failure as failure:
+        print_line(f"hadelect: not checked: {' '.join(names)}: {failure.message}", err=True)
+        return {}
+    calls = (
+        ask_member(_address(name), credentials, StatusRequest(), NEWCOMER_SECONDS) for name in names
+    )
+    return dict(zip(names, await asyncio.gather(*calls), strict=True))
+
+
+def _newcomer_refusal(
+    name: str, answer: StatusReply | NoAnswer, ours: StatusReply, request: ChangeMembersRequest
+) -> str:
+    """Why this machine cannot be added; "" = no reason is known."""
+    if isinstance(answer, NoAnswer):
+        if request.force or not request.dry_run:  # The leader waits for one that is starting.
+            return ""
+        return f"no answer from {name} ({answer.why}); has `hadelect had` been started there?"
+    own = next((row for row in answer.members if row.member == name), MemberStatus())
+    if own.version == FIRST_RELEASE:
+        return f"{name} runs hadelect {own.version}: upgrade it first"
+    if answer.pool != ours.pool:
+        return f"{name} is of another pool: HAD_POOL is {answer.pool} there and {ours.pool} here"
+    known = {*_voters(answer.agreed.now), *_voters(answer.agreed.file)}
+    if known and known.isdisjoint(_voters(ours.agreed.now)):
+        return f"{name} is of another pool: its HAD_LIST names no member of this one"
+    is_witness = name in answer.agreed.file.witnesses if known else own.witness
+    if is_witness and name in request.members:
+        return (
+            f"{name} was started as a witness: add it with --witness, or start it with its entry in"
+            " HAD_LIST"
+        )
+    return ""
+
+
+async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> CommandReply:
+    """Raises Failure."""
+    try:
+        return await send(pool, request)
+    except Failure as failure:
+        if request.dry_run:
+            raise
+        text = (
+            f"{failure.message}\nnot known whether the list has changed: ask `hadelect member list`"
+        )
+        raise Failure(text, Exit(failure.exit_code)) from failure
+
+
+async def _hand_over_first(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest
-) -> CommandReply:
-    """A leader that is to leave the pool hands over first, if nothing else is in the way."""
+) -> CommandReply | None:
+    """A leader that is to leave the pool hands over first, if nothing else is in the way.
+
+    None = the change may be sent now; else the answer to the command.
+    """
     leader = status.leader
     if not leader or leader in request.members:
-        return await send(pool, request)
+        return None
     successor = _successor(status, request)
     if not successor:
         text = f"{leader} leads, and no member that stays can take its place now"
@@ -298,11 +390,12 @@ async def _ask_for(
     )
     moved = await move(pool, handover)
     if not moved.ok:
+        moved.text += "; the list has not changed"
         return moved
     if request.dry_run:
         text = f"{leader} would hand over to {successor} first, then be removed"
         return CommandReply(ok=True, text=text)
-    return await send(pool, request)
+    return None
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest) -> str:
@@ -313,49 +406,6 @@ def _successor(status: StatusReply, request: ChangeMembersRequest) -> str:
         if row.reachable and row.fit and not row.drained and not row.witness
     )
     return next((name for name in able if name in request.members), "")
-
-
-def _print_survived(members: int, witnesses: int) -> None:
-    """What the change means for the next failures."""
-
-    def survived(members: int, witnesses: int) -> int:
-        return min((members + witnesses - 1) // 2, members - 1)
-
-    now, more = survived(members, witnesses), ""
-    if survived(members, witnesses + 1) > now:
-        more = f"; with one more member or witness: {now + 1}"
-    elif survived(members + 1, witnesses) > now:
-        more = f"; with one more member: {now + 1}"
-    print_line(f"failures that the pool survives: {now}{more}")
-
-
-def _print_files(pool: PoolView, new: PoolProposal) -> None:
-    """Which files are to be corrected, and how."""
-    try:
-        files = asyncio.run(_files(pool, new))
-    except Failure:  # The change is made; this user may not ask the others.
-        files = {}
-    wrong = [name for name in _voters(new) if files.get(name) != new]
-    theirs = [files[name] for name in wrong if name in files]
-    lines = [f"HAD_LIST = {', '.join(new.members)}"]
-    if pool.replication:
-        lines.append(f"REPLICATION_LIST = {', '.join(_daemons(pool, new))}")
-    if new.witnesses or any(file.witnesses for file in theirs):
-        lines.append(f"HAD_WITNESS_LIST = {', '.join(new.witnesses)}".rstrip())
-    if any(file.lease_seconds != new.lease_seconds for file in theirs):
-        lines.append(f"HAD_LEASE_DURATION = {new.lease_seconds:g}")
-    if wrong:
-        print_line(f"write this on {' '.join(wrong)}, then type `hadelect reload` there:")
-        for line in lines:
-            print_line(f"  {line}")
-
-
-def _daemons(pool: PoolView, new: PoolProposal) -> Iterator[str]:
-    """Where the replication daemons listen, a new one on the port of the first one."""
-    known = dict(zip(pool.members, pool.replication, strict=False))
-    for member in map(_address, new.members):
-        host, _, _ = member.name.rpartition(":")
-        yield known[member].name if member in known else f"{host}:{pool.replication[0].port}"
 
 
 def _new_entry(given: str, now: PoolProposal) -> str:
@@ -382,16 +432,138 @@ def _known(given: str, now: PoolProposal) -> str:
     return meant(tuple(map(_address, _voters(now))), given, "no member")
 
 
+# --- What a change means, and what is left to do ---
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The fields are keys of the JSON: docs/reference/commands.md says what they mean."""
+
+    dry_run: bool
+    changed: bool | None = False  # None = not known.
+    members: list[str] | None = None
+    witnesses: list[str] | None = None
+    survives: int | None = None
+    survives_now: int | None = None
+    unreachable: list[str] = field(default_factory=list)
+    stop_on: list[str] = field(default_factory=list)
+    write_on: list[str] = field(default_factory=list)
+    write: list[str] = field(default_factory=list)
+
+
+async def _result(  # noqa: PLR0913, PLR0917 - The pool before, the change, and its answer.
+    pool: PoolView,
+    status: StatusReply,
+    new: PoolProposal,
+    request: ChangeMembersRequest,
+    reply: CommandReply,
+    alive: list[str],
+) -> Result:
+    dry_run = request.dry_run
+    if not reply.ok:
+        return Result(dry_run, changed=None if reply.late and not dry_run else False)
+    members, witnesses = len(new.members), len(new.witnesses)
+    dead = [name for name in _voters(new) if name not in alive]
+    dead_members = sum(name in dead for name in new.members)
+    survives_now = min((members + witnesses - 1) // 2 - len(dead), members - 1 - dead_members)
+    counts_votes = status.arbitration == "majority"
+    write_on, write = ([], []) if dry_run else await _corrections(pool, new)
+    gone = [row.member for row in status.members if row.member not in _voters(new)]
+    return Result(
+        dry_run=dry_run,
+        changed=not dry_run,
+        members=list(new.members),
+        witnesses=list(new.witnesses),
+        survives=_survives(members, witnesses) if counts_votes else None,
+        survives_now=max(0, survives_now) if counts_votes else None,
+        unreachable=dead,
+        stop_on=[] if dry_run or request.lost else gone,
+        write_on=write_on,
+        write=write,
+    )
+
+
+def _reachable(status: StatusReply) -> list[str]:
+    return [row.member for row in status.members if row.reachable]
+
+
+def _survives(members: int, witnesses: int) -> int:
+    """Failures in mode majority, if all run."""
+    return min((members + witnesses - 1) // 2, members - 1)
+
+
+async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], list[str]]:
+    """The members whose files are to be corrected, and the lines to write there."""
+    try:
+        replies = await _ask_voters(pool, new)
+    except Failure:  # The change is made; this user may not ask the others.
+        replies = {}
+    files = {name: reply.agreed.file for name, reply in replies.items()}
+    wrong = [name for name in _voters(new) if files.get(name) != new]
+    theirs = [files[name] for name in wrong if name in files]
+    lines = [f"HAD_LIST = {', '.join(new.members)}"]
+    if pool.replication:
+        lines += _replication_lines(pool, new, replies)
+    if new.witnesses or any(file.witnesses for file in theirs):
+        lines.append(f"HAD_WITNESS_LIST = {', '.join(new.witnesses)}".rstrip())
+    if any(file.lease_seconds != new.lease_seconds for file in theirs):
+        lines.append(f"HAD_LEASE_DURATION = {new.lease_seconds:g}")
+    return wrong, lines if wrong else []
+
+
+def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> list[str]:
+    """Where the replication daemons listen: as each member says, else as this file says."""
+    listed = zip(pool.members, pool.replication, strict=False)
+    known = {member.name: daemon.name for member, daemon in listed}
+    known |= {name: reply.replication for name, reply in replies.items() if reply.replication}
+    daemons = [known.get(name, f"{name.rpartition(':')[0]}:PORT") for name in new.members]
+    lines = [f"REPLICATION_LIST = {', '.join(daemons)}"]
+    if unknown := [name for name in new.members if name not in known]:
+        lines.append(f"# PORT is not known: see REPLICATION_LIST on {' '.join(unknown)}")
+    return lines
+
+
+def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
+    code = print_reply(reply, form, **asdict(result))
+    if form == "json":
+        sys.exit(code)
+    if result.survives is not None:
+        print_line(f"failures that the pool survives: {_survives_in_words(result)}")
+    if result.stop_on:
+        print_line(f"no member any more, stop `hadelect had` there: {' '.join(result.stop_on)}")
+    if result.write_on:
+        print_line(f"write this on {' '.join(result.write_on)}, then type `hadelect reload` there:")
+    for line in result.write:
+        print_line(f"  {line}")
+    sys.exit(code)
+
+
+def _survives_in_words(result: Result) -> str:
+    members, witnesses = len(result.members or ()), len(result.witnesses or ())
+    most = _survives(members, witnesses)
+    if result.survives_now != most:
+        silent = " ".join(result.unreachable)
+        return f"{result.survives_now} now (no answer from {silent}); when all run: {most}"
+    if _survives(members, witnesses + 1) > most:
+        return f"{most}; with one more member or witness: {most + 1}"
+    if _survives(members + 1, witnesses) > most:
+        return f"{most}; with one more member: {most + 1}"
+    return str(most)
+
+
 # --- A majority is gone for good ---
 
 
 @member.command()
 @click.option("--lost", multiple=True, metavar="MEMBER", help="Gone for good; may be repeated.")
+@dry_run_option
 @reason_option(required=True)
 @format_option
 @config_options
 @with_exit_codes
-def force(source: ConfigSource, lost: tuple[str, ...], reason: str, form: str) -> NoReturn:
+def force(
+    source: ConfigSource, lost: tuple[str, ...], dry_run: bool, reason: str, form: str
+) -> NoReturn:
     """Go on without members that are gone for good, when no majority is left. The last resort.
 
     If one of them still runs, two pools run, each with a scheduler: switch them off first.
@@ -400,22 +572,23 @@ def force(source: ConfigSource, lost: tuple[str, ...], reason: str, form: str) -
     status = asyncio.run(_status(pool))
     now = status.agreed.now
     names = [_known(name, now) for name in lost or _ask_for_the_lost(status)]
-    reply = asyncio.run(send(pool, ChangeMembersRequest(lost=names, reason=reason)))
-    code = print_reply(reply, form)
-    if reply.ok and form != "json":
-        _print_files(pool, functools.reduce(_with_instead, names, now))
-    sys.exit(code)
+    request = ChangeMembersRequest(lost=names, dry_run=dry_run, reason=reason)
+    reply = asyncio.run(_send_change(pool, request))
+    new = functools.reduce(_with_instead, names, now)
+    _end(reply, asyncio.run(_result(pool, status, new, request, reply, _reachable(status))), form)
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
-    """Raises Failure (130) if nobody types an answer."""
+    """Raises Failure: 1 without a terminal, 130 if the user types no answer."""
     silent = " ".join(row.member for row in status.members if not row.reachable)
     print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
+    if sys.stdin is None or not sys.stdin.isatty():
+        text = "nothing was done; without a terminal, name each lost member with --lost MEMBER"
+        raise Failure(text, Exit.REFUSED)
     words = "type the names of those that are gone for good, and switched off"
     try:
         typed: str = click.prompt(words, err=True)
     except click.Abort:
         print_line("", err=True)
-        text = "nothing was done; without a terminal, name each of them with --lost MEMBER"
-        raise Failure(text, Exit.INTERRUPTED) from None
+        raise Failure("nothing was done", Exit.INTERRUPTED) from None
     return typed.replace(",", " ").split()

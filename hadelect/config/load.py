@@ -143,6 +143,15 @@ def load_pool(
     return view
 
 
+def load_lease(path: Path | None, sets: Sequence[str]) -> float:
+    """The lease that a member with this configuration proposes, in seconds. Raises ConfigError."""
+    settings = _settings(path, sets, None, own_entry.this_host())
+    lease = timing_in_force(settings).lease
+    if settings.errors:
+        raise ConfigError(settings.errors, settings.warnings)
+    return lease
+
+
 def load_in_spite_of_errors(path: Path | None, sets: Sequence[str]) -> PoolView:
     """What is right in a broken configuration, to find a member that runs all the same. Defaults if
     this user may not read it. Raises ConfigError if a file was named that cannot be read.

@@ -1,5 +1,6 @@
 """A pool for a test, and a way to run commands against it."""
 
+import io
 import json
 import time
 from collections.abc import Iterator
@@ -32,6 +33,11 @@ class Typed:
         return json.loads(self.out)
 
 
+class Keyboard(io.BytesIO):
+    def isatty(self) -> bool:
+        return True
+
+
 class Terminal:
     """Runs `hadelect ARGUMENTS` with the pool's configuration."""
 
@@ -39,10 +45,11 @@ class Terminal:
         self._pool = pool
 
     def __call__(self, command: str, *arguments: str, typed: str = "") -> Typed:
-        """`typed`: what the user answers when the command asks."""
+        """`typed`: the user's answer when the command asks. Without it there is no terminal."""
         start = time.monotonic()
         words = [*command.split(), "--config", str(self._pool.config), *arguments]
-        result = CliRunner().invoke(cli, words, typed, env={"SUDO_USER": "alice"})
+        stdin = Keyboard(typed.encode()) if typed else None
+        result = CliRunner().invoke(cli, words, stdin, env={"SUDO_USER": "alice"})
         if result.exception is not None and not isinstance(result.exception, SystemExit):
             raise result.exception
         return Typed(result.exit_code, result.stdout, result.stderr, time.monotonic() - start)

@@ -33,6 +33,8 @@ def status(
     count = len(now.members)
     rows = [(leading if i == leader else row)(m, count - i) for i, m in enumerate(now.members)]
     rows += [row(name, None) for name in now.witnesses]
+    for each in rows:
+        each.version = __version__
     agreed = Agreement(term=7, number=4, now=now, file=file or now)
     return view(by, rows, agreed=agreed, **more)
 
@@ -66,6 +68,13 @@ class Agreed:
         self.files = {self.names[int(key[1:]) - 1]: file for key, file in files.items()}
         for place, name in enumerate(self.names):
             self.remote[name] = self.pool.remote(place, self.status(name))
+
+    def write(self, file: PoolProposal) -> None:
+        """The file of the local member on disk."""
+        with self.pool.config.open("a") as out:
+            out.write(f"HAD_LIST = {', '.join(file.members)}\n")
+            out.write(f"HAD_WITNESS_LIST = {', '.join(file.witnesses)}\n")
+            out.write(f"HAD_LEASE_DURATION = {file.lease_seconds}\n")
 
     def take(self, asked: ChangeMembersRequest) -> CommandReply:
         if not asked.dry_run:
@@ -137,6 +146,20 @@ def test_list_names_the_files_that_differ(agreed: Agreed, hadelect: Terminal) ->
     ]
 
 
+def test_list_on_a_machine_that_is_no_member(agreed: Agreed, hadelect: Terminal) -> None:
+    """It hears nobody, so a member's answer is shown."""
+    one, *others = agreed.names
+    agreed.now = proposal(others)
+    agreed.up()
+    deaf = agreed.status(one)
+    for each in deaf.members:
+        each.reachable = False
+    agreed.local.change(deaf)
+    answer = hadelect("member list")
+    assert f"{one} is no member of this pool" in answer.err
+    assert [line.split()[2] for line in answer.out.splitlines()[2:]] == ["yes"] * 3
+
+
 # --- add, remove, replace ------------------------------------------------------------------------
 
 
@@ -181,6 +204,7 @@ def test_places(
     """Hosts without a port get the one that all have. Who stays keeps its place."""
     one, two, three, _ = agreed.names
     agreed.begin([one, two], [three])
+    agreed.up()
     answer = hadelect(f"member {words}", "--dry-run", "--format", "json")
     assert (answer.code, answer.json["text"]) == (0, "as you say")
     asked = agreed.asked
@@ -190,14 +214,13 @@ def test_places(
 
 
 def test_a_short_name(agreed: Agreed, hadelect: Terminal) -> None:
-    """`cm4` is enough where all members have one port; --force goes with it."""
-    answer = hadelect("member add cm4 --force --dry-run")
+    """A host is enough where all members have one port; --force goes with it."""
+    answer = hadelect("member add localhost --force --dry-run")
     assert answer.code == 0, answer.err
-    assert agreed.asked.members[-1] == f"cm4:{agreed.port}"
+    assert agreed.asked.members[-1] == f"localhost:{agreed.port}"
     assert agreed.asked.force
-    assert answer.out.splitlines()[1:] == [
-        "failures that the pool survives: 1; with one more member or witness: 2"
-    ]
+    survives = f"0 now (no answer from localhost:{agreed.port}); when all run: 1"
+    assert answer.out.splitlines()[1:] == [f"failures that the pool survives: {survives}"]
 
 
 def test_a_short_name_where_ports_differ(agreed: Agreed, hadelect: Terminal) -> None:
@@ -209,7 +232,11 @@ def test_a_short_name_where_ports_differ(agreed: Agreed, hadelect: Terminal) -> 
     assert agreed.local.asked == []
 
 
-def test_files_name_the_replication_daemons_too(agreed: Agreed, hadelect: Terminal) -> None:
+@pytest.mark.parametrize("told", ["127.0.0.3:41452", ""])
+def test_files_name_the_replication_daemons_too(
+    agreed: Agreed, hadelect: Terminal, told: str
+) -> None:
+    """With the address that the new member tells; a port is never guessed."""
     one, two, three, _ = agreed.names
     with agreed.pool.config.open("a") as file:
         daemons = "127.0.0.1:41450, 127.0.0.2:41451"
@@ -217,8 +244,10 @@ def test_files_name_the_replication_daemons_too(agreed: Agreed, hadelect: Termin
         file.write(f"REPLICATION_LIST = {daemons}\n")
     agreed.begin([one, two])
     agreed.up()
-    answer = hadelect("member add", three, "--reason", "one more")
-    assert f"  REPLICATION_LIST = {daemons}, 127.0.0.3:41450" in answer.out.splitlines(), answer.err
+    agreed.remote[three].says.replication = told
+    lines = hadelect("member add", three, "--reason", "one more").out.splitlines()
+    assert f"  REPLICATION_LIST = {daemons}, {told or '127.0.0.3:PORT'}" in lines
+    assert (f"  # PORT is not known: see REPLICATION_LIST on {three}" in lines) == (not told)
 
 
 def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
@@ -234,6 +263,64 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
         f"  HAD_LIST = {one}, {two}",
         "  HAD_WITNESS_LIST =",
     ]
+
+
+def test_the_json_of_a_change(agreed: Agreed, hadelect: Terminal) -> None:
+    """All that the text says. A member that is down is a failure that has happened already."""
+    one, two, three, four = agreed.names
+    agreed.now = proposal(agreed.names)
+    agreed.up(m2=proposal([one, two, three]))
+    before = agreed.status(one)
+    before.members[2].reachable = False
+    agreed.local.change(before)
+    assert hadelect("member remove", four, "--format", "json").json == {
+        "ok": True,
+        "text": "as you say",
+        "leader": None,
+        "late": False,
+        "dry_run": False,
+        "changed": True,
+        "members": [one, two, three],
+        "witnesses": [],
+        "survives": 1,
+        "survives_now": 0,
+        "unreachable": [three],
+        "stop_on": [four],
+        "write_on": [one, three],
+        "write": [f"HAD_LIST = {one}, {two}, {three}"],
+    }
+
+
+def test_a_result_that_is_not_known(agreed: Agreed, hadelect: Terminal) -> None:
+    """It is no refusal, and a script does not read that nothing has changed."""
+    agreed.local.on_change = lambda _: CommandReply(text="not known", late=True)
+    assert hadelect("member remove 127.0.0.2").err == "hadelect: not known\n"
+    assert hadelect("member remove 127.0.0.2 --format json").json["changed"] is None
+
+
+@pytest.mark.parametrize("words", ["add 127.0.0.4", "replace 127.0.0.2 127.0.0.4"])
+def test_a_dry_run_tries_the_new_machine(agreed: Agreed, hadelect: Terminal, words: str) -> None:
+    """The real command would be refused, too."""
+    answer = hadelect(f"member {words} --dry-run")
+    assert answer.code == 1
+    assert f"refused: no answer from {agreed.names[3]} (connection refused" in answer.err
+
+
+@pytest.mark.parametrize("why", ["runs hadelect 0.1.0", "HAD_POOL", "names no member", "--witness"])
+def test_a_machine_that_does_not_fit(agreed: Agreed, hadelect: Terminal, why: str) -> None:
+    """It is refused with the reason, also with --force."""
+    *old, new = agreed.names
+    says = {
+        "runs hadelect 0.1.0": view(new, [row(name, 0) for name in agreed.names]),
+        "HAD_POOL": status(new, agreed.now, pool="another"),
+        "names no member": status(new, proposal([new])),
+        "--witness": status(new, agreed.now, proposal(old, [new])),
+    }
+    agreed.pool.remote(3, says[why])
+    answer = hadelect("member add --force", new)
+    assert answer.code == 1
+    assert why in answer.err
+    assert agreed.local.asked == []
 
 
 # --- A leader that is to leave -------------------------------------------------------------------
@@ -265,7 +352,8 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     one, two, *_ = agreed.names
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
     answer = hadelect("member remove", one)
-    assert (answer.code, answer.err) == (1, "hadelect: refused: its copy is too old\n")
+    assert answer.code == 1
+    assert answer.err == "hadelect: refused: its copy is too old; the list has not changed\n"
     agreed.begin([one])
     answer = hadelect("member replace", one, two)
     assert answer.code == 1
@@ -305,6 +393,7 @@ def test_apply(agreed: Agreed, hadelect: Terminal) -> None:
     one, two, _, four = agreed.names
     agreed.files = {one: proposal([two, one], [four], lease=5)}
     agreed.local.change(agreed.status(one))
+    agreed.write(agreed.files[one])
     answer = hadelect("member apply", "--format", "json")
     assert answer.code == 0, answer.err
     asked = agreed.asked
@@ -314,9 +403,26 @@ def test_apply(agreed: Agreed, hadelect: Terminal) -> None:
 
 def test_apply_with_nothing_to_do(agreed: Agreed, hadelect: Terminal) -> None:
     """So a script may run it twice: exit 0, and nothing is sent."""
+    agreed.write(agreed.now)
     answer = hadelect("member apply")
     assert (answer.code, answer.out) == (0, "the pool has these members and this lease already\n")
-    assert hadelect("member apply", "--format", "json").json["ok"]
+    told = hadelect("member apply", "--format", "json").json
+    assert (told["ok"], told["changed"]) == (True, False)
+    assert agreed.local.asked == []
+
+
+@pytest.mark.parametrize("count, lease", [(3, LEASE), (2, 5.0)])
+def test_apply_wants_a_reload_first(
+    agreed: Agreed, hadelect: Terminal, count: int, lease: float
+) -> None:
+    """What the member read earlier would remove a member that the file has by now."""
+    one = agreed.names[0]
+    agreed.files = {one: proposal(agreed.names[:2])}
+    agreed.local.change(agreed.status(one))
+    agreed.write(proposal(agreed.names[:count], lease=lease))
+    answer = hadelect("member apply")
+    assert answer.code == 1
+    assert "type `hadelect reload` first" in answer.err
     assert agreed.local.asked == []
 
 
@@ -351,9 +457,17 @@ def test_force_asks_for_the_names(agreed: Agreed, hadelect: Terminal) -> None:
 def test_force_without_input(agreed: Agreed, hadelect: Terminal) -> None:
     """A script is told which option it needs."""
     answer = hadelect("member force", "--reason", "fire")
-    assert answer.code == 130
+    assert answer.code == 1
     assert "--lost MEMBER" in answer.err
     assert agreed.local.asked == []
+
+
+def test_a_dry_run_of_force(agreed: Agreed, hadelect: Terminal) -> None:
+    """It is sent as one, and no file is to be written."""
+    answer = hadelect("member force --dry-run --reason fire", "--lost", agreed.names[1])
+    assert answer.code == 0, answer.err
+    assert agreed.asked.dry_run
+    assert "write this" not in answer.out
 
 
 def test_force_wants_a_reason(agreed: Agreed, hadelect: Terminal) -> None:
@@ -399,7 +513,9 @@ def test_wrong_names(agreed: Agreed, hadelect: Terminal, words: list[str], why: 
     assert agreed.local.asked == []
 
 
-@pytest.mark.parametrize("words", ["add 127.0.0.4", "remove 127.0.0.2", "replace 127.0.0.2 cm9"])
+@pytest.mark.parametrize(
+    "words", ["add 127.0.0.4", "remove 127.0.0.2", "replace 127.0.0.2 127.0.0.4"]
+)
 def test_a_refusal(agreed: Agreed, hadelect: Terminal, words: str) -> None:
     """The leader's reason, and exit 1."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0\x1b[2J")
