@@ -195,7 +195,11 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
         new, now = wanted(status.agreed, **given), status.agreed.now
         if new == now:
             text = "the pool has these members and this lease already"
-            _end(CommandReply(ok=True, text=text), Result(dry_run=dry_run), form)
+            _end(
+                CommandReply(ok=True, text=text, leader=status.leader),
+                Result(dry_run=dry_run),
+                form,
+            )
         request = ChangeMembersRequest(
             members=new.members,
             witnesses=new.witnesses,
@@ -297,7 +301,8 @@ async def _change(
     newcomers = await _ask_newcomers(pool, names)
     for name, answer in newcomers.items():
         if refusal := _newcomer_refusal(name, answer, status, request):
-            return CommandReply(ok=False, text=refusal), Result(dry_run=request.dry_run)
+            refused = CommandReply(ok=False, text=refusal, leader=status.leader)
+            return refused, Result(dry_run=request.dry_run)
     early = await _hand_over_first(pool, status, request)
     if early is not None and not early.ok:
         return early, Result(dry_run=request.dry_run)

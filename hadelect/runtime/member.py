@@ -365,7 +365,11 @@ class Member:
         digests = {link.name: link.config_digest for link in links}
         own = (self._not_agreed(), self._refused_reload, tls.ends_soon(self._prepared.tls))
         files = (self.log.trouble, self._prepared.history.trouble)
-        warnings = [*self._file_warnings(), *filter(None, own + files), *self._for_next_start()]
+        warnings = [
+            *self._still_true(self._facts.warnings),
+            *filter(None, own + files),
+            *self._for_next_start(),
+        ]
         if self._replication is not None and self._replication.asides:
             warnings.append(self._replication.warning())
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
@@ -381,10 +385,10 @@ class Member:
         reply.replication = self._hello.replication
         return reply
 
-    def _file_warnings(self) -> list[str]:
+    def _still_true(self, warnings: tuple[str, ...]) -> list[str]:
         """Without the warning of two voters, if only an outdated file has so few."""
         is_outdated = len(self.rules.voters) > len(self._facts.file.voters)
-        return [text for text in self._facts.warnings if not (is_outdated and TWO_VOTERS in text)]
+        return [text for text in warnings if not (is_outdated and TWO_VOTERS in text)]
 
     def _file_differs(self) -> str:
         """How the file differs from what is in force, with the remedy; "" = it does not."""
@@ -401,6 +405,13 @@ class Member:
             return ""
         file = self._facts.file
         return unlike(Voters(file.members, file.witnesses), self._prepared.membership.voters)
+
+    def _has_lists_in_force(self) -> bool:
+        """Whether the file has them, whatever its lease is."""
+        config, file = self.driver.state.record.config, self._facts.file
+        now = config.now if config else file
+        same = (file.members, file.witnesses) == (now.members, now.witnesses)
+        return same and not self._not_agreed()
 
     def _tell_of_file(self) -> None:
         self.wire.tell_of_file(own_file_difference(self._facts, self.driver.state))
@@ -460,7 +471,7 @@ class Member:
         self._facts = replace(self._facts, file=file_of(found.config))
         self._tell_of_file()
         kept = self._file_differs()
-        if not kept:  # What differs in the lists is in force already.
+        if self._has_lists_in_force():  # What differs in the lists is in force already.
             self.config = with_agreed_lists(config, found.config)
             outcome = outcome.with_agreed_lists()
         self._facts = replace(
@@ -479,7 +490,7 @@ class Member:
             self.metrics.certificate.set(prepared.tls.expires_at)
         self._config_changed.set()
         self._reloaded_ready()
-        return replace(outcome, warnings=config.warnings)
+        return replace(outcome, warnings=tuple(self._still_true(config.warnings)))
 
     def _reloaded_ready(self) -> None:
         state = self.driver.state

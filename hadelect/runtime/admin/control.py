@@ -516,8 +516,8 @@ class Commands:
             return
         lease.outcome = "kept"
         lease.remedy = (
-            "the pool goes by the lease that it agreed on; to let it take this one:"
-            " `hadelect member apply`"
+            "the pool goes by the lease that it agreed on; to let it take this one, and the lists"
+            " of this file: `hadelect member apply`"
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:

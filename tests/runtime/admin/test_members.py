@@ -61,7 +61,7 @@ async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
         leader, _ = await settled(pool)
         two = leader.config.members[:2]
         leader.file = lambda: replace(leader.config, members=two, warnings=(TWO_VOTERS,))
-        await asked(leader)
+        assert not (await asked(leader)).warnings
         assert any(f"lacks {pool[2].name}" in text for text in warnings(leader))
         assert TWO_VOTERS not in warnings(leader)
 
@@ -82,6 +82,16 @@ async def test_a_reload_tells_the_lease_of_the_pool(
         standby.file = lambda: replace(written(standby.config, HAD_LEASE_DURATION="15"), lease=15)
         (lease,) = (await asked(standby)).variables
         assert lease.remedy == "the pool has this lease already"
+
+
+async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> None:
+    """The list is in force, so nobody is told to apply it."""
+    async with pool_of(tmp_path, 1, written) as pool:
+        leader, _ = await settled(pool)
+        config = written(leader.config, HAD_LIST="as agreed", HAD_LEASE_DURATION="12")
+        leader.file = lambda: replace(config, lease=12)
+        outcomes = {item.name: item.outcome for item in (await asked(leader)).variables}
+        assert outcomes["HAD_LIST"] == "applied"
 
 
 async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
