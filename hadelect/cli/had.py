@@ -39,7 +39,8 @@ def daemon_options(command: Command) -> Command:
     "--reset-membership",
     is_flag=True,
     help="Put the voters' list of the file in force on this member, which must not run, and end."
-    " Only while no other member runs, or if all others run with that list.",
+    " Only while no other member runs, or if all others run with that list. To change the members"
+    " of a pool, use `hadelect member`.",
 )
 @daemon_options
 def had(

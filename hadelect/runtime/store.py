@@ -168,8 +168,11 @@ class Store:
             # Before the first leadership nobody relies on the list: a corrected file counts.
             is_new = record is None or not (record.config or record.term or record.led)
             self.voters = voters or (proposed if is_new else self.found.voters)
-            if voters and record and record.config:  # The list of the file holds again.
-                record = replace(record, config=None)
+            if voters and record:
+                # The list of the file holds again. If it is another one, the old pool may still
+                # run: this member must listen for it, like one that has lost its record.
+                forgetful = record.forgetful or voters != self.found.voters
+                record = replace(record, config=None, forgetful=forgetful)
             if (self.voters, record) != (self.found.voters, self.found.record):
                 # An old record does not become current.
                 boot = self._boot_id if self.current else ""
