@@ -53,11 +53,13 @@ RESTART_LONGEST_MS = 30_000
 RESTARTS_ALONE = 5  # Nobody else could lead: wait as before this restart (2 s), or longer.
 RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 STORE_RETRY_MS = 1_000
+NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
     state.secret_hash, state.report_due = ready.secret_hash, state.now
-    state.fitness = replace(state.fitness, leftover="")
+    program = "" if ready.has_program else NO_PROGRAM
+    state.fitness = replace(state.fitness, leftover="", program=program)
     if state.role is Role.PRE:
         because = "ready: nothing of an earlier life runs"
         change_role(rules, state, Role.PASSIVE, Cause.BOOT, because)

@@ -55,6 +55,7 @@ class SupervisorReady:
     """No process of an earlier run is left. The hash is that of the next leadership's secret."""
 
     secret_hash: str
+    has_program: bool = True  # False: it was started as a witness, and cannot run the controllee.
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,6 +35,7 @@ from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,
     TERM_STRIDE,
+    Arbitration,
     Cause,
     ConfigId,
     Hold,
@@ -385,7 +386,16 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     if len({*wanted, *config.now.voters}) > TERM_STRIDE:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
-    return upgrades_first([p for p in state.peers if p.name in there or p.name in wanted])
+    old = upgrades_first([p for p in state.peers if p.name in there or p.name in wanted])
+    return old or too_few_answer(rules, there, wanted)
+
+
+def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
+    """Whether the change could not end, even if all new members answered; empty = it could."""
+    silent = [name for name in wanted if name in rules.others and name not in there]
+    if rules.identity.arbitration is not Arbitration.MAJORITY or 2 * len(silent) < len(wanted):
+        return ""
+    return f"the new list would have no majority: {' '.join(silent)} does not answer"
 
 
 def change_under_way(rules: Rules, state: State) -> str:

@@ -267,8 +267,8 @@ def unfit_because(rules: Rules, state: State) -> str:
     if rules.never_leads:
         return stranger(rules.me)
     fitness = state.fitness
-    if fitness.leftover or fitness.store or fitness.foreign:
-        return fitness.leftover or fitness.store or fitness.foreign
+    if lasting := fitness.leftover or fitness.store or fitness.foreign or fitness.program:
+        return lasting
     if fitness.controllee:
         return f"{fitness.controllee}; once that is repaired: `hadelect retry {rules.me}`"
     if fitness.state:

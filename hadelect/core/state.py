@@ -184,6 +184,7 @@ class Fitness:
 
     store: str = ""  # The state directory refuses our writes.
     store_retry_at: Millis = Millis(0)
+    program: str = ""  # This run has no controllee to start.
     leftover: str = ""  # A process of an earlier run is left.
     foreign: str = ""  # The controllee's program runs here, and hadelect did not start it.
     unready: str = ""  # It would be of no use here yet. It may lead all the same, after others.

@@ -677,7 +677,10 @@ class SupervisorClient:
         self._fence = fence_around(packet, self._external)
         self._hash = text(packet.body, "secret_hash")
         if packet.do == "ready":
-            self._on_event(SupervisorReady(self._hash))
+            self._say_ready()
+
+    def _say_ready(self) -> None:
+        self._on_event(SupervisorReady(self._hash, has_program=self.fence_kind != "none"))
 
     def _hear_running(self, packet: Packet) -> None:
         pid, since = number(packet.body, "pid"), text(packet.body, "since")
@@ -703,7 +706,7 @@ class SupervisorClient:
                 self._on_event(over)
             if self._in_doubt:
                 self._in_doubt = False
-                self._on_event(SupervisorReady(self._hash))
+                self._say_ready()
         elif self._ending is None and self._term and term in self._titles:
             for output in self._outputs:
                 output.read_rest()

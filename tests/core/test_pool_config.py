@@ -8,6 +8,7 @@ from hadelect.core.events import (
     Persisted,
     Reloaded,
     Shutdown,
+    SupervisorReady,
     Tick,
 )
 from hadelect.core.frozen import replace
@@ -265,6 +266,26 @@ def test_why_a_change_is_refused():
     assert refusal(order(leader, A)).startswith("it is leaving")
     follower = Member(rules_of(), Record(clean=True, config=config_of(A, B, C)))
     assert "does not lead" in of(follower.feed(order(follower, A)), Answer)[0].text
+
+
+def test_a_list_of_which_too_few_answer_is_refused_at_once():
+    """Also in a dry run. A new member is not heard yet: it counts."""
+    leader = agreed(rules_of(), B, C)
+    for _ in range(20):
+        leader.wait(200)
+        ack(leader, B)
+    (answer,) = of(leader.feed(order(leader, A, C, dry_run=True)), Answer)
+    assert answer.text == f"the new list would have no majority: {C} does not answer"
+    assert of(leader.feed(order(leader, A, C, D, dry_run=True)), Answer)[0].ok
+
+
+def test_a_member_without_a_program_does_not_stand():
+    """It was started as a witness, and the pool has made it a member."""
+    member = Member(rules_of(members=(A,)), ready=False)
+    member.feed(SupervisorReady(hash_of(SECRETS[A]), has_program=False))
+    member.wait(LONGEST_LEASE_MS)
+    assert member.role() is Role.PASSIVE
+    assert "started as a witness" in unfit_because(member.rules, member.state)
 
 
 def test_why_nobody_is_given_up():

@@ -147,6 +147,41 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     lab.never_two()
 
 
+@proves("other_list", mode="majority")
+def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
+    """--reset-membership with a file that names it alone: it listens before it leads."""
+    lab, members = begun(build, among=3, hosts=3)
+    leader = lab.settled()
+    standby = lab.peers(leader)[-1]
+    assert standby.end() == 0, standby.tail()
+    lists(lab, standby, standby)
+    done = standby.cli("had", "-p", str(standby.port), "--reset-membership")
+    assert done.returncode == 0, done.stderr
+    time.sleep(1.1 * lab.lease)  # Its promise to the leader runs out.
+    standby.start()
+    agree_on(lab, *members)
+    assert lab.settled() is leader
+    assert lives(lab) == 1, lab.story()
+    lab.never_two()
+
+
+@proves("members_changed", mode="majority")
+def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> None:
+    """It has no program, even if the pool takes it for a member."""
+    lab, members = begun(build, among=2, hosts=3)
+    leader, new = lab.settled(*members), lab.hosts[2]
+    lists(lab, new, *members, HAD_WITNESS_LIST=new.name)
+    new.start()
+    until(lambda: (reply := order(leader, *members, new)) and reply.ok, lab.pool.bound, lab.story)
+
+    def refused() -> bool:
+        answer = leader.cli("handover", "--to", new.name, "--dry-run")
+        return "it was started as a witness" in answer.stdout + answer.stderr
+
+    until(refused, lab.pool.bound, lab.story)
+    assert lives(lab) == 1, lab.story()
+
+
 @proves("members_changed", mode="majority")
 def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
     """The first member's file still names it alone: it asks before it leads."""
