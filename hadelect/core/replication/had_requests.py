@@ -232,7 +232,8 @@ def finish_prepare(
     ready = Emit(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
     if state.writes:  # No leadership begins that would use up the consent.
         emptied = state.accepts_empty if state.live.missing else ""
-        state = replace(state, emptied=emptied, consent=Consent())
+        began_empty = state.began_empty or bool(emptied)
+        state = replace(state, emptied=emptied, began_empty=began_empty, consent=Consent())
     state = replace(state, preparing=None, refused="", given_up=state.known if lost else None)
     answer = ErrandDone(preparing.id, ok=True, because=because)
     return Decision(state, (*effects, ready, answer))

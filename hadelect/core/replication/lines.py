@@ -81,7 +81,9 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line 
     since, only the numbering continues theirs. A start without state continues no line, so the
     peers keep their earlier state aside.
     """
-    held = line = state.held if not state.emptied else None
+    held = line = state.held
+    if held is not None and state.began_empty:  # Within one term the numbering must go on.
+        held = line = replace(held, ends=()) if held.version.term == term else None
     for _, theirs in reachable(rules, state):
         last = line.version if line else None
         if theirs is None or theirs.version.term != term:

@@ -182,6 +182,7 @@ def on_controllee_started(rules: ReplicationRules, state: State) -> Decision:
     state = lag.on_controllee_started(state)
     lost = newer(state.known, state.version) and state.known != state.given_up
     flushing = state.flushing and replace(state.flushing, term=term, snapped=False)
+    emptied = state.accepts_empty if state.live.missing else ""
     state = replace(
         state,
         author=term,
@@ -193,7 +194,8 @@ def on_controllee_started(rules: ReplicationRules, state: State) -> Decision:
         preparing=None,
         refused="",
         consent=Consent(),
-        emptied=state.accepts_empty if state.live.missing else "",
+        emptied=emptied,
+        began_empty=state.began_empty or bool(emptied),
         look_due=Millis(min(state.look_due, state.now + rules.soon_ms)),
     )
     words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
@@ -436,6 +438,7 @@ def on_looked(rules: ReplicationRules, state: State, event: Looked) -> Decision:
     live = Live(looked=True, dirty=dirty, due=due, missing=event.missing or still)
     again = Millis(state.now + rules.interval_ms)
     torn = state.torn and dirty
+    state = replace(state, began_empty=state.began_empty and event.dirty)
     return Decision(lag.on_all_saved(replace(state, live=live, look_due=again, torn=torn)))
 
 
@@ -446,6 +449,7 @@ def on_snapped(rules: ReplicationRules, state: State, work: Snapshot, event: Sna
         live=Live(looked=True, dirty=live.touched, due=live.due),
         look_due=Millis(state.now + rules.interval_ms) if work.full else state.look_due,
         emptied="",
+        began_empty=False,
     )
     if state.writes:
         state = replace(state, verified_at=since if live.touched else lag.noticed_at(state))
@@ -478,7 +482,8 @@ def warn_of_lost_state(state: State, line: Line) -> tuple[Emit, ...]:
 
 
 def hold_line(state: State, line: Line) -> State:
-    return lines.learn_version(replace(state, held=line, torn=False), line.version)
+    state = replace(state, held=line, torn=False, began_empty=False)
+    return lines.learn_version(state, line.version)
 
 
 def mark_clean(state: State) -> State:

@@ -171,6 +171,9 @@ class State:
     flushing: Flushing | None = None
     consent: Consent = Consent()
     emptied: str = ""  # The reason of the consent, if the controllee was started without state.
+    # The live files began empty, so they do not continue `held`. Unlike the consent, this lasts
+    # until they are a version or are replaced.
+    began_empty: bool = False
     given_up: Version | None = None  # The last Prepare reported this version as lost.
     restoring: AskRestore | None = None  # Is answered when it is done.
     asks: int = 0  # Counts our questions to the peers.

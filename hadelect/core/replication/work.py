@@ -100,7 +100,7 @@ def mark(rules: ReplicationRules, state: State) -> Make | None:
     """The first version of a leadership, or the first after those of an earlier run in it."""
     term = state.author
     onto = lines.line_to_continue(rules, state, term)
-    if state.held is None or onto is None or state.emptied or state.failures:
+    if state.held is None or onto is None or state.began_empty or state.failures:
         return None
     if onto.version.term == term and onto.version == state.version:
         return None

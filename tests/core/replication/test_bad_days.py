@@ -130,6 +130,42 @@ def test_what_was_before_a_start_on_nothing_is_kept_aside() -> None:
     assert pool.disks[C].asides == [frozenset({1})]
 
 
+@pytest.mark.parametrize("then", ["restart", "end", "next leadership"])
+def test_a_start_on_nothing_is_remembered_until_it_has_a_version(then: str) -> None:
+    """Seed 28898: the disk is full at first. The late version must not claim the earlier state."""
+    pool = started_on_nothing()
+    pool.write(B, 7)
+    pool.running.discard(B)
+    if then == "restart":
+        pool.daemons[B].feed(events.Prepare(77, SECOND))
+    else:
+        pool.tell(None)
+    pool.run()
+    if then == "next leadership":
+        pool.lead(B, term(3, B))
+    pool.daemons[B].fails.clear()
+    pool.wait(11_000)
+    pool.start(C)
+    pool.wait(6_000)
+    assert pool.live(C) == [7]
+    assert pool.disks[C].asides == [frozenset({1})]
+
+
+def test_a_start_on_nothing_is_forgotten_when_the_files_come_back() -> None:
+    """They equal the held version again, so the next version continues it."""
+    pool = started_on_nothing()
+    pool.running.discard(B)
+    pool.tell(None)
+    pool.write(B, 1)
+    pool.wait(11_000)
+    pool.daemons[B].fails.clear()
+    pool.lead(B, term(3, B))
+    pool.write(B, 7)
+    pool.start(C)
+    pool.wait(6_000)
+    assert (pool.live(C), pool.disks[C].asides) == ([1, 7], [])
+
+
 def test_a_restart_in_the_same_leadership_waits_for_nobody() -> None:
     """Seed 144: the leader before has come back, with more of its own line: it lost already.
 
