@@ -62,8 +62,12 @@ def copied_at(state: State) -> Millis:
 
 
 def noted_ms(state: State) -> Millis:
-    """The age to store for the next run, which adds the time in between."""
-    return unwritten_ms(state) if state.writes else copied_ms(state)
+    """The age to store for the next run, which adds the time in between.
+
+    A note has no field for a fork, so the age counts from there.
+    """
+    age = unwritten_ms(state) if state.writes else copied_ms(state)
+    return age if state.forked_at is None else max(age, bounded(state.now - state.forked_at))
 
 
 def unwritten_ms(state: State) -> Millis:
@@ -281,10 +285,23 @@ def on_controllee_started(state: State) -> State:
         at = noticed_at(state)
     elif state.author:
         at = min(at, state.saved_at)
-    forked = None if wrote_newest(state) or not (state.known or state.held) else copied
-    return replace(
-        state, verified_at=at, verified_in=state.told.term, vouched=None, forked_at=forked
-    )
+    if may_fork(state):
+        state = fork_at(state, copied)
+    return replace(state, verified_at=at, verified_in=state.told.term, vouched=None)
+
+
+def may_fork(state: State) -> bool:
+    """Whether a start on our copy may leave writes behind on other members.
+
+    A new run does not know whether its last leadership did.
+    """
+    continues_own = wrote_newest(state) and state.verified_in != NO_TERM
+    return bool(state.known or state.held) and not continues_own
+
+
+def fork_at(state: State, at: Millis) -> State:
+    """Record a fork; an earlier one that is still open counts instead."""
+    return replace(state, forked_at=at if state.forked_at is None else min(at, state.forked_at))
 
 
 def on_controllee_ended(state: State, before: State) -> State:

@@ -179,8 +179,8 @@ class State:
     asks: int = 0  # Counts our questions to the peers.
     verified_at: Millis = LONG_AGO  # The leader's live state was in our `held` then.
     verified_in: Term = NO_TERM  # The term whose leader said so; a later one may correct it.
-    # Our last leadership started on a copy of this instant, and no peer is known to have any of its
-    # versions. So a later leader may have continued the state from before it.
+    # A leadership of ours started on a copy of this instant, and no peer is known to have a version
+    # that we took since. So a later leader may have continued the state from before it.
     forked_at: Millis | None = None
     saved_at: Millis = LONG_AGO  # All that our own controllees wrote by then is in `held`.
     # HAD is not connected. This member may still lead, and HAD may come back until this instant.

@@ -1,5 +1,7 @@
 """How old a copy may be: never younger than what is said."""
 
+import pytest
+
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Mark, Note, Snapshot
@@ -604,6 +606,29 @@ def test_who_leads_after_us_may_go_on_from_before() -> None:
     assert lag(pool, B) == 0
     pool.daemons[B].feed(events.Told(A, term(9, A)))
     assert lag(pool, B) >= 20_000
+
+
+@pytest.mark.parametrize("then", ["lead", "restart", "lead restart", "restart lead"])
+def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
+    """Seed 24183: no peer has any of our versions yet, so A still continues the older state."""
+    pool = leading()
+    written_at = pool.now + 10_250  # A's last write, which B lacks.
+    led_apart(pool)
+    for step in then.split():
+        pool.running.discard(B)
+        pool.tell(None)
+        if step == "lead":
+            pool.lead(B, term(5, B))
+        else:
+            pool.wait(12_000)
+            pool.stop(B)
+            pool.start(B)
+        pool.wait(1_000)
+    pool.running.discard(B)
+    pool.tell(None)
+    assert lag(pool, B) == 0
+    pool.daemons[B].feed(events.Told(A, term(9, A)))
+    assert lag(pool, B) >= pool.now - written_at
 
 
 def test_who_has_our_line_goes_on_from_it() -> None:
