@@ -8,16 +8,19 @@ Law 3: the leader's adverts reduce the lag. A daemon that has followed no leader
        peer did not know. The last leader knows best: it has all that it wrote.
 Law 4: adverts carry ages that keep growing. `idle_ms` says how long there has been no leader, so
        that one member's silence is not counted for another.
+Law 5: a new leadership may leave writes behind on other members (a fork). If such a member leads
+       later, those writes are part of the state again, and the lag counts from the fork.
 """
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.replication.state import LONG_AGO, Claim, Peer, ReplicationRules, State
+from hadelect.core.replication.state import LONG_AGO, Claim, Fork, Peer, ReplicationRules, State
 from hadelect.core.versions import Line, contains, newer
-from hadelect.core.vocabulary import NO_TERM, Millis, Term
+from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 BLIND_MS = Millis(100)  # A running machine notices a write within this time.
 CLAIMS_KEPT = 32
+FORKS_KEPT = 8
 
 
 def lag_ms(state: State) -> Millis:
@@ -140,6 +143,7 @@ def others_led(rules: ReplicationRules, state: State, term: Term) -> State:
     ours = max(state.ours, state.version.term if state.version else NO_TERM)
     if (rules.leads(term) and term <= ours) or term <= state.others or term == state.wrote:
         return state
+    state = on_fork_continued(rules, state, term)
     # If we missed its start, we have not seen its end either.
     return replace(state, others=term, ended=state.ended and state.led)
 
@@ -173,7 +177,7 @@ def on_advert(rules: ReplicationRules, state: State, peer: Peer, said: Advert) -
     said = replace(said, age_ms=bounded(said.age_ms + late), idle_ms=bounded(said.idle_ms + late))
     lives = said.line is not None and said.line.version.term == state.verified_in
     if lives and state.others <= state.verified_in:
-        state = replace(state, forked_at=None)  # The next leader continues that leadership.
+        state = close_forks(state, peer.name)
     state = on_term_mentioned(rules, state, max(said.leads, said.others))
     return take_claim(adopt_end_of_leadership(rules, state, said, over=over), said, late)
 
@@ -271,6 +275,7 @@ def apply_claims(state: State) -> State:
     if last and last >= state.verified_in:
         at = max([one.at for one in led if one.knows == last])
         if last > state.verified_in:
+            state = add_fork(state)
             state = replace(state, verified_at=at, verified_in=last, left_at=LONG_AGO)
             state = replace(state, forked_at=None)
         state = replace(state, verified_at=max(state.verified_at, at), synced=True)
@@ -286,22 +291,8 @@ def on_controllee_started(state: State) -> State:
     elif state.author:
         at = min(at, state.saved_at)
     if may_fork(state):
-        state = fork_at(state, copied)
+        state = count_from_fork(add_fork(state), copied)
     return replace(state, verified_at=at, verified_in=state.told.term, vouched=None)
-
-
-def may_fork(state: State) -> bool:
-    """Whether a start on our copy may leave writes behind on other members.
-
-    A new run does not know whether its last leadership did.
-    """
-    continues_own = wrote_newest(state) and state.verified_in != NO_TERM
-    return bool(state.known or state.held) and not continues_own
-
-
-def fork_at(state: State, at: Millis) -> State:
-    """Record a fork; an earlier one that is still open counts instead."""
-    return replace(state, forked_at=at if state.forked_at is None else min(at, state.forked_at))
 
 
 def on_controllee_ended(state: State, before: State) -> State:
@@ -346,3 +337,47 @@ def on_other_line_installed(state: State, line: Line) -> State:
 def too_old(rules: ReplicationRules, state: State) -> bool:
     """More would be lost than REPLICATION_MAX_LAG allows without consent."""
     return lag_ms(state) > rules.max_lag_ms
+
+
+# --- Forks: writes that a new leadership left behind on other members ---
+
+
+def may_fork(state: State) -> bool:
+    """Whether a start on our copy may leave writes behind on other members.
+
+    A new run does not know whether its last leadership did.
+    """
+    continues_own = wrote_newest(state) and state.verified_in != NO_TERM
+    return bool(state.known or state.held) and not continues_own
+
+
+def count_from_fork(state: State, at: Millis) -> State:
+    """Of several open forks, the earliest counts."""
+    return replace(state, forked_at=at if state.forked_at is None else min(at, state.forked_at))
+
+
+def add_fork(state: State) -> State:
+    fork = Fork(copied_at(state), state.now, tuple([peer.name for peer in state.peers]))
+    return replace(state, forks=(*state.forks, fork)[-FORKS_KEPT:])
+
+
+def close_forks(state: State, name: Name) -> State:
+    """That peer has a version of the last leadership, so it would continue our line."""
+    forks = [
+        replace(fork, peers=tuple([one for one in fork.peers if one != name]))
+        for fork in state.forks
+    ]
+    return replace(state, forked_at=None, forks=tuple([fork for fork in forks if fork.peers]))
+
+
+def on_fork_continued(rules: ReplicationRules, state: State, term: Term) -> State:
+    """The leader of that term may have started on writes that our line left behind.
+
+    Once our line has gone on for REPLICATION_MAX_LAG, such a start needs an operator's consent. So
+    older forks do not count, or a member that returns after days would make every copy too old.
+    """
+    for fork in state.forks:
+        recent = state.verified_at <= fork.seen_at + rules.max_lag_ms
+        if recent and rules.leader_of(term) in fork.peers:
+            state = count_from_fork(state, fork.at)
+    return state

@@ -142,6 +142,15 @@ class Claim:
 
 
 @dataclass(frozen=True, slots=True)
+class Fork:
+    """Our copy went on under a new leadership. Some peers may still have writes that it lacks."""
+
+    at: Millis  # The copy had all writes of earlier leaders up to this instant.
+    seen_at: Millis  # When we learned of the new leadership.
+    peers: tuple[Name, ...]  # They have not been seen with a version of it, or of a later one.
+
+
+@dataclass(frozen=True, slots=True)
 class State:
     now: Millis  # Of the last step.
     began: Millis  # When this run began.
@@ -179,9 +188,10 @@ class State:
     asks: int = 0  # Counts our questions to the peers.
     verified_at: Millis = LONG_AGO  # The leader's live state was in our `held` then.
     verified_in: Term = NO_TERM  # The term whose leader said so; a later one may correct it.
-    # A leadership of ours started on a copy of this instant, and no peer is known to have a version
-    # that we took since. So a later leader may have continued the state from before it.
+    # A leader after `verified_in` may have writes from this instant on that our copy lacks: no peer
+    # is known to have a version that we took since, or a peer named in `forks` has led.
     forked_at: Millis | None = None
+    forks: tuple[Fork, ...] = ()  # Of the last leaderships, oldest first.
     saved_at: Millis = LONG_AGO  # All that our own controllees wrote by then is in `held`.
     # HAD is not connected. This member may still lead, and HAD may come back until this instant.
     orphaned_until: Millis = LONG_AGO

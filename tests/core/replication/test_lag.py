@@ -644,6 +644,50 @@ def test_who_has_our_line_goes_on_from_it() -> None:
     assert lag(pool, B) < 2_000
 
 
+def followed_a_fork(length_ms: int) -> Pool:
+    """A wrote on behind a broken link for 20 s. Then B led without those writes, and C followed."""
+    pool = leading()
+    pool.wait(10_250)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    pool.wait(20_000)
+    crashed(pool)
+    pool.lead(B, SECOND)
+    pool.wait(length_ms)
+    return pool
+
+
+def lag_once_a_leads_unheard(pool: Pool, name: Name) -> int:
+    pool.running.discard(B)
+    pool.tell(None)
+    pool.run()
+    for one, other in ((A, B), (A, C)):
+        pool.cut(one, other)
+    pool.daemons[name].feed(events.Told(A, term(9, A)))
+    return lag(pool, name)
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_never_had_our_line_may_continue_its_own(name: Name) -> None:
+    """Seed 25192: A leads again, with the writes that B's leadership left behind."""
+    assert lag_once_a_leads_unheard(followed_a_fork(5_000), name) >= 25_000
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_was_seen_with_our_line_continues_it(name: Name) -> None:
+    pool = followed_a_fork(5_000)
+    pool.start(A)
+    pool.wait(11_000)
+    assert lag_once_a_leads_unheard(pool, name) < 2_000
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_was_away_for_long_makes_no_copy_too_old(name: Name) -> None:
+    """After REPLICATION_MAX_LAG it cannot start on its own line without consent."""
+    assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) < 2_000
+
+
 def led_beside_a_lost_line() -> Pool:
     """B led, alone with what it wrote; then A, on what B had not got, with C, which has it all."""
     pool = leading()
