@@ -13,7 +13,7 @@ Law 5: a new leadership may leave writes behind on other members (a fork). If su
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.events import UNKNOWN_MS, Advert
+from hadelect.core.replication.events import UNKNOWN_MS, Advert, Told
 from hadelect.core.replication.state import LONG_AGO, Claim, Fork, Peer, ReplicationRules, State
 from hadelect.core.versions import Line, contains, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
@@ -148,6 +148,15 @@ def others_led(rules: ReplicationRules, state: State, term: Term) -> State:
     return replace(state, others=term, ended=state.ended and state.led)
 
 
+def notice_unused_term(state: State, told: Told) -> State:
+    """HAD reports every change in order, so it would have reported a start before the end.
+
+    A lost connection to HAD proves nothing: the report of a start may be lost with it.
+    """
+    unused = state.leads and not state.writes and not told.leads
+    return replace(state, unused=state.told.term) if unused else state
+
+
 def on_term_mentioned(rules: ReplicationRules, state: State, term: Term) -> State:
     """A peer knows that somebody leads that term, or did.
 
@@ -251,10 +260,10 @@ def take_claim(state: State, said: Advert, late: int) -> State:
 
 
 def others_led_after(state: State, said: Advert) -> bool:
-    """Whether a member led after that peer. Our own term does not count: it has not written."""
-    mine = state.told.term if state.leads else NO_TERM
+    """Whether a member led after that peer. Terms in which we started nothing do not count."""
+    mine = (state.told.term if state.leads else NO_TERM, state.unused)
     led = (state.others, state.rumour[0], said.others)
-    return any(said.wrote < term != mine for term in led)
+    return any(term > said.wrote and term not in mine for term in led)
 
 
 def remember_claim(state: State, mine: Claim) -> State:

@@ -113,7 +113,7 @@ def handle_event(rules: ReplicationRules, state: State, event: Event) -> Decisio
         case Tick():
             return Decision(state)
         case Told():
-            return on_told(rules, state, event)
+            return on_told(rules, lag.notice_unused_term(state, event), event)
         case HadGone():
             return on_had_gone(rules, state)
         case Prepare():

@@ -206,6 +206,7 @@ class State:
     others: Term = NO_TERM
     rumour: tuple[Term, Millis] = (NO_TERM, LONG_AGO)  # A term of ours that peers know, since when.
     ours: Term = NO_TERM  # The highest that we were told to lead in this run.
+    unused: Term = NO_TERM  # Our last leadership that HAD ended without starting a controllee.
     synced: bool = False  # This run has followed a leader, or led, so it has missed nothing.
     claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
     vouched: Claim | None = None  # The best claim of a non-leader about a version in `held`.

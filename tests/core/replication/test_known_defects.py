@@ -1,41 +1,32 @@
 """Defects of replicated state that are known and not remedied yet, reduced from bad days of the
-simulator (`python -m tests.simulator --replicates --seed N` at commit 438c4c2).
+simulator (`python -m tests.simulator --seed N`).
 
 Each test says what should be. `strict` makes it fail once it is so: then it belongs to its subject.
 """
 
 import pytest
 
-from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Millis
-from tests.core.replication.policies import A, B, C, Pool, term
+from hadelect.core.replication.effects import Install
+from hadelect.core.replication.events import Failure
+from tests.core.replication.policies import A, B, C
+from tests.core.replication.test_policy import leading
 
 
-@pytest.mark.xfail(strict=True, reason="a leadership that started nothing counts as having written")
-def test_a_leadership_that_started_nothing_makes_no_copy_too_old() -> None:
-    """The leader is cut off, and writes. When it is back, one is elected that does not hear it yet
-    and so starts nothing. Then all have the newest state, and who wrote it is there: somebody can
-    start without consent (7300260).
+@pytest.mark.xfail(strict=True, reason="nothing on disk records that the state was missing")
+def test_files_that_replace_a_deleted_state_do_not_continue_it() -> None:
+    """Seed 93802: the last leader's files are deleted and cannot be rebuilt, and somebody writes
+    new ones. Its next run takes them for the last writes of its controllee.
     """
-    pool = Pool()
-    pool.start()
-    for daemon in pool.daemons.values():
-        daemon.rules = replace(daemon.rules, max_lag_ms=Millis(2_000))
-    pool.lead(C, term(1, C))
-    pool.write(C, 1)
-    pool.cut(A, C)
-    pool.cut(B, C)
-    pool.write(C, 2)
-    pool.wait(2_000)
-    pool.running.discard(C)
-    pool.tell(None, term(1, C))
-    pool.wait(4_500)
-    pool.connect(B, C)
+    pool = leading()
+    pool.running.discard(A)
+    pool.tell(None)
     pool.run()
-    pool.prepare(A, term(2))
-    pool.wait(3_000)
-    pool.tell(None, term(2))
-    pool.connect(A, C)
-    pool.wait(10_000)
-    assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
-    assert not all(daemon.replica.problem for daemon in pool.daemons.values())
+    for name in (B, C):
+        pool.stop(name)
+    pool.daemons[A].fails[Install] = Failure.GONE
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.stop(A)
+    pool.disks[A].live = frozenset({9})
+    pool.start(A, B)
+    assert frozenset({1}) in (pool.disks[B].live, *pool.disks[B].asides)

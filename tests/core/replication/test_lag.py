@@ -822,3 +822,34 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
         pool.daemons[name].feed(events.Told(None, SECOND))
     pool.run()
     assert lag(pool, B) == lag(pool, C) == 0
+
+
+@pytest.mark.parametrize("had_is_lost", [False, True])
+def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost: bool) -> None:
+    """Seed 7300260: C is cut off, and writes. A is elected before it hears C again, and starts
+    nothing. Then all have the newest state, and A needs no consent, if it knows that nothing ran.
+    """
+    pool = Pool()
+    pool.start()
+    for daemon in pool.daemons.values():
+        daemon.rules = replace(daemon.rules, max_lag_ms=Millis(2_000))
+    pool.lead(C, term(1, C))
+    pool.write(C, 1)
+    pool.cut(A, C)
+    pool.cut(B, C)
+    pool.write(C, 2)
+    pool.wait(2_000)
+    pool.running.discard(C)
+    pool.tell(None, term(1, C))
+    pool.wait(4_500)
+    pool.connect(B, C)
+    pool.run()
+    pool.prepare(A, term(2))
+    pool.wait(3_000)
+    if had_is_lost:
+        pool.daemons[A].feed(events.HadGone())
+    pool.tell(None, term(2))
+    pool.connect(A, C)
+    pool.wait(10_000)
+    assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
+    assert bool(pool.daemons[A].replica.problem) == had_is_lost
