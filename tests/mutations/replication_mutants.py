@@ -201,6 +201,38 @@ REPLICATION = (
         test("core/replication/test_lag.py::test_who_leads_after_us_may_go_on_from_before"),
     ),
     Mutant(
+        "a start on no state is forgotten with its consent",
+        "core/replication/lines.py",
+        "    if held is not None and state.began_empty:",
+        "    if held is not None and state.emptied:",
+        "the other members overwrite the earlier state and keep nothing aside",
+        test(
+            "core/replication/test_bad_days.py"
+            "::test_a_start_on_nothing_is_remembered_until_it_has_a_version"
+        ),
+    ),
+    Mutant(
+        "the note does not count from a fork",
+        "core/replication/lag.py",
+        "    return age if state.forked_at is None else",
+        "    return age if True else",
+        "after a restart, a start loses more than the lag said",
+        test(
+            "core/replication/test_lag.py::test_a_fork_outlasts_our_next_leadership_and_a_restart"
+        ),
+    ),
+    Mutant(
+        "a member that missed a fork leads, and the lag ignores it",
+        "core/replication/lag.py",
+        "    state = on_fork_continued(rules, state, term)\n",
+        "",
+        "a start loses more than the lag said",
+        test(
+            "core/replication/test_lag.py"
+            "::test_a_member_that_never_had_our_line_may_continue_its_own"
+        ),
+    ),
+    Mutant(
         "a line that lacks what was here is as young as that",
         "core/replication/policy.py",
         "    if not contains(work.line, state.held):\n",
