@@ -142,6 +142,15 @@ class Claim:
 
 
 @dataclass(frozen=True, slots=True)
+class Fork:
+    """Our copy went on under a new leadership. Some peers may still have writes that it lacks."""
+
+    at: Millis  # The copy had all writes of earlier leaders up to this instant.
+    seen_at: Millis  # When we learned of the new leadership.
+    peers: tuple[Name, ...]  # They have not been seen with a version of it, or of a later one.
+
+
+@dataclass(frozen=True, slots=True)
 class State:
     now: Millis  # Of the last step.
     began: Millis  # When this run began.
@@ -171,14 +180,18 @@ class State:
     flushing: Flushing | None = None
     consent: Consent = Consent()
     emptied: str = ""  # The reason of the consent, if the controllee was started without state.
+    # The live files began empty, so they do not continue `held`. Unlike the consent, this lasts
+    # until they are a version or are replaced.
+    began_empty: bool = False
     given_up: Version | None = None  # The last Prepare reported this version as lost.
     restoring: AskRestore | None = None  # Is answered when it is done.
     asks: int = 0  # Counts our questions to the peers.
     verified_at: Millis = LONG_AGO  # The leader's live state was in our `held` then.
     verified_in: Term = NO_TERM  # The term whose leader said so; a later one may correct it.
-    # Our last leadership started on a copy of this instant, and no peer is known to have any of its
-    # versions. So a later leader may have continued the state from before it.
+    # A leader after `verified_in` may have writes from this instant on that our copy lacks: no peer
+    # is known to have a version that we took since, or a peer named in `forks` has led.
     forked_at: Millis | None = None
+    forks: tuple[Fork, ...] = ()  # Of the last leaderships, oldest first.
     saved_at: Millis = LONG_AGO  # All that our own controllees wrote by then is in `held`.
     # HAD is not connected. This member may still lead, and HAD may come back until this instant.
     orphaned_until: Millis = LONG_AGO
@@ -193,6 +206,7 @@ class State:
     others: Term = NO_TERM
     rumour: tuple[Term, Millis] = (NO_TERM, LONG_AGO)  # A term of ours that peers know, since when.
     ours: Term = NO_TERM  # The highest that we were told to lead in this run.
+    unused: Term = NO_TERM  # Our last leadership that HAD ended without starting a controllee.
     synced: bool = False  # This run has followed a leader, or led, so it has missed nothing.
     claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
     vouched: Claim | None = None  # The best claim of a non-leader about a version in `held`.

@@ -1,5 +1,7 @@
 """How old a copy may be: never younger than what is said."""
 
+import pytest
+
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Mark, Note, Snapshot
@@ -606,6 +608,29 @@ def test_who_leads_after_us_may_go_on_from_before() -> None:
     assert lag(pool, B) >= 20_000
 
 
+@pytest.mark.parametrize("then", ["lead", "restart", "lead restart", "restart lead"])
+def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
+    """Seed 24183: no peer has any of our versions yet, so A still continues the older state."""
+    pool = leading()
+    written_at = pool.now + 10_250  # A's last write, which B lacks.
+    led_apart(pool)
+    for step in then.split():
+        pool.running.discard(B)
+        pool.tell(None)
+        if step == "lead":
+            pool.lead(B, term(5, B))
+        else:
+            pool.wait(12_000)
+            pool.stop(B)
+            pool.start(B)
+        pool.wait(1_000)
+    pool.running.discard(B)
+    pool.tell(None)
+    assert lag(pool, B) == 0
+    pool.daemons[B].feed(events.Told(A, term(9, A)))
+    assert lag(pool, B) >= pool.now - written_at
+
+
 def test_who_has_our_line_goes_on_from_it() -> None:
     """Then no more than what it wrote since is missing."""
     pool = leading()
@@ -617,6 +642,50 @@ def test_who_has_our_line_goes_on_from_it() -> None:
     pool.stop(C)
     pool.daemons[B].feed(events.Told(C, term(9, C)))
     assert lag(pool, B) < 2_000
+
+
+def followed_a_fork(length_ms: int) -> Pool:
+    """A wrote on behind a broken link for 20 s. Then B led without those writes, and C followed."""
+    pool = leading()
+    pool.wait(10_250)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    pool.wait(20_000)
+    crashed(pool)
+    pool.lead(B, SECOND)
+    pool.wait(length_ms)
+    return pool
+
+
+def lag_once_a_leads_unheard(pool: Pool, name: Name) -> int:
+    pool.running.discard(B)
+    pool.tell(None)
+    pool.run()
+    for one, other in ((A, B), (A, C)):
+        pool.cut(one, other)
+    pool.daemons[name].feed(events.Told(A, term(9, A)))
+    return lag(pool, name)
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_never_had_our_line_may_continue_its_own(name: Name) -> None:
+    """Seed 25192: A leads again, with the writes that B's leadership left behind."""
+    assert lag_once_a_leads_unheard(followed_a_fork(5_000), name) >= 25_000
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_was_seen_with_our_line_continues_it(name: Name) -> None:
+    pool = followed_a_fork(5_000)
+    pool.start(A)
+    pool.wait(11_000)
+    assert lag_once_a_leads_unheard(pool, name) < 2_000
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_member_that_was_away_for_long_makes_no_copy_too_old(name: Name) -> None:
+    """After REPLICATION_MAX_LAG it cannot start on its own line without consent."""
+    assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) < 2_000
 
 
 def led_beside_a_lost_line() -> Pool:
@@ -753,3 +822,34 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
         pool.daemons[name].feed(events.Told(None, SECOND))
     pool.run()
     assert lag(pool, B) == lag(pool, C) == 0
+
+
+@pytest.mark.parametrize("had_is_lost", [False, True])
+def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost: bool) -> None:
+    """Seed 7300260: C is cut off, and writes. A is elected before it hears C again, and starts
+    nothing. Then all have the newest state, and A needs no consent, if it knows that nothing ran.
+    """
+    pool = Pool()
+    pool.start()
+    for daemon in pool.daemons.values():
+        daemon.rules = replace(daemon.rules, max_lag_ms=Millis(2_000))
+    pool.lead(C, term(1, C))
+    pool.write(C, 1)
+    pool.cut(A, C)
+    pool.cut(B, C)
+    pool.write(C, 2)
+    pool.wait(2_000)
+    pool.running.discard(C)
+    pool.tell(None, term(1, C))
+    pool.wait(4_500)
+    pool.connect(B, C)
+    pool.run()
+    pool.prepare(A, term(2))
+    pool.wait(3_000)
+    if had_is_lost:
+        pool.daemons[A].feed(events.HadGone())
+    pool.tell(None, term(2))
+    pool.connect(A, C)
+    pool.wait(10_000)
+    assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
+    assert bool(pool.daemons[A].replica.problem) == had_is_lost
