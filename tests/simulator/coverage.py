@@ -63,6 +63,7 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
             "notices lost",
             "datagrams lost",
             "streams stalled by losses",
+            "silent streams given up",
             "slow writes",
             "writes that failed",
         ),

@@ -5,6 +5,8 @@ Law 1: a stream is ordered in each direction (unless the faults say `reorder`) a
 Law 2: a lost packet delays a stream (TCP sends it again); it loses a datagram.
 Law 3: a cut stream holds what it was given until the cut heals, or is given up after the keepalive;
        then all of it is lost and the pair dials again once it can.
+Law 4: a member gives up a stream that losses have kept silent for a lease, and dials again. It does
+       so as late as a real member may (`Session.look` in hadelect/runtime/net/session.py).
 """
 
 from collections.abc import Callable, Iterable
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
 
 RETRANSMIT_MS = 200  # TCP's smallest; doubles.
 STALL_MS = 1500  # A stream delayed longer than this by losses has stalled.
+TWO_LOOKS_MS = 2000  # A member looks for silent streams once a second; the second look ends one.
 FRESH_MS = 500  # A stream younger than this is not opened afresh once more by a probe.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
 REDIAL_MS = 50  # The smallest backoff; a heartbeat is the largest.
@@ -80,14 +83,31 @@ class Network:
         world = self.world
         faults, dice = world.faults, world.dice
         low, high = faults.delay_ms
-        arrives = world.now + self.trip() + self.longer.get((source, to), 0)
+        trip = self.trip()
+        arrives = world.now + trip + self.longer.get((source, to), 0)
         if not faults.reorder:
+            if trip > high:
+                self._blocked(stream, to, arrives)
             arrives = max(arrives, stream.ready.get(to, 0))
             stream.ready[to] = arrives
         elif dice.random() < faults.duplication:
             again = arrives + dice.randint(low, 3 * high)
             world.at(again, self._deliver, stream, stream.serial, stream.ends[to], source, message)
         world.at(arrives, self._deliver, stream, stream.serial, stream.ends[to], source, message)
+
+    def _blocked(self, stream: Stream, to: Name, until: int) -> None:
+        """A packet was lost: what is sent after it waits, too."""
+        world, receiver = self.world, stream.ends[to]
+        last_heard = max(world.now, stream.ready.get(to, 0))
+        gives_up = last_heard + max(receiver.rules.lease_ms, receiver.state.lease_ms) + TWO_LOOKS_MS
+        if gives_up < until:
+            world.at(gives_up, receiver.run, self._silent, stream, stream.serial, until)
+
+    def _silent(self, stream: Stream, serial: int, until: int) -> None:
+        if stream.serial == serial and self.world.now < until:
+            self.world.counters["silent streams given up"] += 1
+            stream.give_up()
+            self.dial(*stream.pair)
 
     def trip(self) -> int:
         """How long a stream carries what is sent now, if nothing sent before is in its way."""
