@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from hadelect.core.vocabulary import Cause, VoteDenial
 from tests.simulator.aimed import BLOWS, TURNS
 from tests.simulator.faults import EVENTS
+from tests.simulator.limits import LIMITS
 from tests.simulator.replica_faults import REPLICA_EVENTS
 
 ENOUGH = 1000  # Days after which everything must have happened.
@@ -103,8 +104,9 @@ def missing(totals: Counter[str]) -> list[str]:
 def table(totals: Counter[str]) -> Iterator[str]:
     """Lines for people, a section each."""
     known = {name for _, names in SECTIONS for name in names}
-    others = tuple(sorted(name for name in totals if name not in known))
-    for title, names in (*SECTIONS, ("besides", others)):
+    others = tuple(sorted(name for name in totals if name not in known and name not in LIMITS))
+    limits = ("days that reached a limit that the README states", LIMITS)
+    for title, names in (*SECTIONS, ("besides", others), limits):
         yield f"{title}:"
         cells = [f"{totals[name]:>9}  {name.replace('_', ' ')}" for name in names]
         for start in range(0, len(cells), COLUMNS):

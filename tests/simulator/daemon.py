@@ -75,6 +75,7 @@ class Daemon(Sleeper):
         self.own = machine.rules  # As in its file; `rules` has what the pool agreed on.
         self.supervisor = supervisor
         self.state: State
+        self.booted_at = 0  # True time.
         self._step = self.world.core.step
         self._wake_at = self.world.core.wake_at
         self._to_supervisor = Pipe(self.world)
@@ -97,6 +98,7 @@ class Daemon(Sleeper):
     # -- events in -------------------------------------------------------------------------------
 
     def boot(self) -> None:
+        self.booted_at = self.world.now
         found, same_boot = self.machine.disk.found()
         decision = self.world.core.boot(self.own, found, same_boot, self.now())
         self.state = decision.state

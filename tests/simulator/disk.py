@@ -32,7 +32,7 @@ class Disk:
 
     def wipe(self) -> None:
         self._record = None
-        self._machine.world.referees.forgot(self._machine.name)
+        self._machine.world.referees.forgot(self._machine.name, None)
 
     def restore(self, age: int) -> None:
         """A backup comes back: what lay here `age` writes ago."""
@@ -40,7 +40,7 @@ class Disk:
             age = min(age, len(self._copies) - 1)
             self._record, self._written_in = self._copies[-1 - age]
             self._newest = self._newest and age == 0
-            self._machine.world.referees.forgot(self._machine.name)
+            self._machine.world.referees.forgot(self._machine.name, self._record)
 
     def recover(self) -> None:
         """It takes writes again: its member may lead its part of a parted pool, or be primary."""

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 RETRANSMIT_MS = 200  # TCP's smallest; doubles.
 STALL_MS = 1500  # A stream delayed longer than this by losses has stalled.
-TWO_LOOKS_MS = 2000  # A member looks for silent streams once a second; the second look ends one.
+TWO_LOOKS_MS = (
+    2000  # A member looks for silent streams once a second, and ends one at the second look.
+)
 FRESH_MS = 500  # A stream younger than this is not opened afresh once more by a probe.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
 REDIAL_MS = 50  # The smallest backoff; a heartbeat is the largest.
@@ -43,6 +45,7 @@ class Stream:
         self.missed = False  # … and since then only met one that was stopped.
         self.dialling = False
         self.ready: dict[Name, int] = {}  # To whom -> when the last message for it arrives.
+        self.blocks: list[tuple[Name, int, int]] = []  # By lost packets: to whom, from, until.
         self.held: list[tuple[Name, Name, Message]] = []  # From, to: waits for the cut to heal.
 
     def give_up(self) -> None:
@@ -50,6 +53,7 @@ class Stream:
         self.serial += 1
         self.ends = {}
         self.held = []
+        self.blocks = []
 
 
 class Network:
@@ -100,6 +104,8 @@ class Network:
         world, receiver = self.world, stream.ends[to]
         last_heard = max(world.now, stream.ready.get(to, 0))
         gives_up = last_heard + max(receiver.rules.lease_ms, receiver.state.lease_ms) + TWO_LOOKS_MS
+        stream.blocks = [block for block in stream.blocks if block[2] > world.now]
+        stream.blocks.append((to, last_heard, min(until, gives_up)))
         if gives_up < until:
             world.at(gives_up, receiver.run, self._silent, stream, stream.serial, until)
 
@@ -176,7 +182,7 @@ class Network:
         stream.lives, missed, stream.missed = (first, second), stream.missed, False
         if missed:
             world.referees.partings.note()
-        stream.ready = {}
+        stream.ready, stream.blocks = {}, []
         self._carry(stream, one, other, ours)
         self._carry(stream, other, one, theirs)
 
@@ -283,6 +289,20 @@ class Network:
 
     def is_cut(self, one: Name, other: Name) -> bool:
         return (one, other) in self.cuts or (other, one) in self.cuts
+
+    def is_cut_since(self, one: Name, other: Name, since: int) -> bool:
+        links = ((one, other), (other, one))
+        return any(self.cuts[link] <= since for link in links if link in self.cuts)
+
+    def blocked_for(self, length_ms: int) -> dict[Link, int]:
+        """The directions that one lost packet has blocked for so long by now, and until when."""
+        now = self.world.now
+        return {
+            link: until
+            for link, stream in self._streams.items()
+            for to, since, until in stream.blocks
+            if to == link[1] and since + length_ms <= now < until
+        }
 
     def is_whole(self, one: Name, other: Name) -> bool:
         return not self.is_cut(one, other)

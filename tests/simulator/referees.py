@@ -10,6 +10,7 @@ Safety is judged at every change of a tree, a role or a disk:
 5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
 Stability: after `settle`, no leader changes and no tree ends unless the ledger names a cause.
+Two limits that the README states are exceptions to 1 and 2; they are counted (limits.py).
 """
 
 from itertools import combinations
@@ -23,6 +24,7 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, TERM_STRIDE, Name, PoolConfig, Role, Rules, Term
 from tests.simulator.bounds import bound_ms, resolve_ms
 from tests.simulator.causes import Causes
+from tests.simulator.limits import Limits
 from tests.simulator.partings import Partings
 
 if TYPE_CHECKING:
@@ -58,6 +60,7 @@ class Referees:
         self._token = Term(0)
         self._configs: dict[Name, PoolConfig | None] = {}  # On the disks.
         self.partings = Partings(world)
+        self.limits = Limits(world)
         self._looks_at = -1
 
     def rules_changed(self, rules: Rules) -> None:
@@ -135,6 +138,9 @@ class Referees:
     def _two(self) -> None:
         """Two trees at this instant."""
         if self.majority:
+            for tree in self.running:
+                owner = tree.owner
+                self.limits.end_day_if_outdated(owner.state.record.config if owner else None)
             who = ", ".join(f"{tree.name} (term {tree.term})" for tree in self.running)
             self.broken(f"two controllees run: {who}")
         self.world.counters["overlaps while parted"] += 1
@@ -146,7 +152,9 @@ class Referees:
                 self.broken(f"two controllees run on {one.name}")
             until = self.partings.excused_until(one, other)
             late = until is not None and self.world.now > until + self._resolve_ms
-            if late and not self.world.faults.harsh:
+            if not late or self.world.faults.harsh:
+                continue
+            if not self.limits.excuses_overlap(one, other, self._resolve_ms):
                 self.broken(
                     f"{one.name} and {other.name} both run a controllee although they could talk"
                 )
@@ -160,6 +168,8 @@ class Referees:
     def role_changed(self, daemon: "Daemon", before: State) -> None:
         state = daemon.state
         if state.role is Role.LEADER:
+            if before.role is not Role.LEADER and not self.majority:
+                self.limits.won(daemon)
             self._led.setdefault(state.term, []).append(daemon.name)
             first = self._led[state.term][0]
             self._won_by.setdefault(state.term, daemon.rules)
@@ -189,8 +199,9 @@ class Referees:
         if claim.holder is not None:
             self._votes.setdefault(claim.term, {})[LOCK] = claim.holder
 
-    def forgot(self, name: Name) -> None:
+    def forgot(self, name: Name, backup: Record | None) -> None:
         """Its disk is empty, or a backup."""
+        self.limits.disk_replaced(name, backup, self._configs.values())
         self._configs[name] = None
 
     def _check_lists(self) -> None:
@@ -200,6 +211,8 @@ class Referees:
         known = {config.id: config for config in self._configs.values() if config}
         for one, other in combinations([known[id_] for id_ in sorted(known)], 2):
             if len(self.world.names) <= MANY and self._could_part(one, other):
+                self.limits.end_day_if_outdated(one)
+                self.limits.end_day_if_outdated(other)
                 self.broken(f"{in_words(one)} and {in_words(other)} could both elect a leader")
 
     def _could_part(self, one: PoolConfig, other: PoolConfig) -> bool:

@@ -32,6 +32,7 @@ from tests.simulator.drawing import (
     with_lock,
 )
 from tests.simulator.faults import Faults
+from tests.simulator.limits import LimitReached
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import ReplicaChaos, consent
 from tests.simulator.replica_chaos import heal as heal_replication
@@ -79,6 +80,8 @@ def bad_day(
     world.counters[f"{kind} days"] += 1
     try:
         live_through(world, dice, kind)
+    except LimitReached:
+        pass  # It is counted, and the log says so.
     except BrokenPromise as broken:
         broken.add_note(f"seed {seed}, a {kind} day of {describe(rules)}")
         broken.add_note(f"faults: {faults}; of replication: {replica}")

@@ -1,0 +1,97 @@
+"""The two limits of the README that a simulated day can reach: two schedulers run, as stated.
+
+The referees ask here only when they are about to stop a day. The report counts such days.
+
+1. An outdated `disable`: a member is restored from a backup in which it holds a `disable` that the
+   pool has ended, and every link to it has been cut since its start. The day ends when this member
+   can lead beside the others: from then on the pool has two histories, and nothing is promised.
+2. A split by losses, in mode none: a member wins while one lost packet has blocked its stream from
+   the other leader for a whole lease, and no third member can tell it of that leader. Both may
+   run until `resolve_ms` after the stream carries messages again. The day goes on.
+"""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from hadelect.core.effects import Record
+from hadelect.core.vocabulary import Hold, Name, PoolConfig
+
+if TYPE_CHECKING:
+    from tests.simulator.daemon import Daemon
+    from tests.simulator.init import Init
+    from tests.simulator.world import World
+
+OUTDATED_DISABLE = "limit: an outdated disable"
+SPLIT_BY_LOSSES = "limit: a split by losses"
+LIMITS = (OUTDATED_DISABLE, SPLIT_BY_LOSSES)
+
+
+class LimitReached(Exception):
+    """The rest of this day cannot be judged."""
+
+
+class Limits:
+    def __init__(self, world: "World") -> None:
+        self._world = world
+        self._outdated: dict[Name, Hold] = {}  # What a backup has brought back to its holder.
+        # Who won, and the leader that it could not hear -> when their stream works again.
+        self._splits: dict[tuple[Name, Name], int] = {}
+
+    # -- an outdated disable ---------------------------------------------------------------------
+
+    def disk_replaced(
+        self, name: Name, backup: Record | None, on_disks: Iterable[PoolConfig | None]
+    ) -> None:
+        """`backup`: None if it is empty now. `on_disks`: what all members had until now."""
+        self._outdated.pop(name, None)
+        config = backup.config if backup else None
+        hold = config.hold if config else None
+        if config is None or hold is None or hold.holder != name or hold.untouched:
+            return
+        if any(other and other.id > config.id and other.hold != hold for other in on_disks):
+            self._outdated[name] = hold
+
+    def end_day_if_outdated(self, config: PoolConfig | None) -> None:
+        """This configuration elects a second leader. Raises LimitReached if that is limit 1."""
+        world, hold = self._world, config.hold if config else None
+        if hold is None or hold != self._outdated.get(hold.holder):
+            return
+        daemon = world.machines[hold.holder].daemon
+        if daemon is not None and self._started_cut_off(daemon):
+            world.counters[OUTDATED_DISABLE] = 1
+            world.say(hold.holder, f"{OUTDATED_DISABLE}, and it has started cut off")
+            raise LimitReached
+
+    def _started_cut_off(self, daemon: "Daemon") -> bool:
+        network = self._world.network
+        others = daemon.rules.others
+        return all(network.is_cut_since(daemon.name, other, daemon.booted_at) for other in others)
+
+    # -- a split by losses -----------------------------------------------------------------------
+
+    def won(self, daemon: "Daemon") -> None:
+        """Mode none: note the members that losses hide from this new leader."""
+        world, network, name = self._world, self._world.network, daemon.name
+        self._splits = {pair: until for pair, until in self._splits.items() if pair[0] != name}
+        blocked = network.blocked_for(daemon.rules.lease_ms)
+        if not blocked:
+            return
+
+        def hears(one: Name, other: Name) -> bool:
+            return network.has_joined(one, other) and (other, one) not in blocked
+
+        machines = world.machines.values()
+        awake = [machine.name for machine in machines if machine.daemon and not machine.is_frozen]
+        heard = network.reach(name, awake, hears)
+        for (source, to), until in blocked.items():
+            if to == name and source not in heard:
+                self._splits[name, source] = until
+
+    def excuses_overlap(self, one: "Init", other: "Init", resolve_ms: int) -> bool:
+        """Whether limit 2 lets these trees run although no cut parts their machines."""
+        pairs = ((one.name, other.name), (other.name, one.name))
+        ends = [self._splits[pair] for pair in pairs if pair in self._splits]
+        if not ends or self._world.now > max(ends) + resolve_ms:
+            return False
+        self._world.counters[SPLIT_BY_LOSSES] = 1
+        return True

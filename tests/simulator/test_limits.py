@@ -1,0 +1,161 @@
+"""The referees accept the two stated limits, and nothing that only looks like them."""
+
+from collections import Counter
+
+import pytest
+
+from hadelect.core import member
+from hadelect.core.events import Event, Received
+from hadelect.core.frozen import replace
+from hadelect.core.state import Decision, State
+from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules
+from tests.simulator import coverage
+from tests.simulator.faults import Faults
+from tests.simulator.limits import LIMITS, OUTDATED_DISABLE, SPLIT_BY_LOSSES, LimitReached
+from tests.simulator.referees import BrokenPromise
+from tests.simulator.swarm import agreed
+from tests.simulator.test_referees import SETTLE_MS, stubborn
+from tests.simulator.test_silent_streams import LEASE_MS, lose_packet
+from tests.simulator.trace import Script
+from tests.simulator.world import REAL_CORE, Core, World, pool_of
+
+TWO_LEADERS = "could both elect a leader|two controllees run"
+COULD_TALK = "although they could talk"
+
+
+def deaf(name: str) -> Core:
+    """A core with a bug: this member hears nobody."""
+
+    def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
+        if rules.me == name and isinstance(event, Received):
+            return Decision(replace(state, now=now))
+        return member.step(rules, state, event, now)
+
+    return Core(step=step)
+
+
+def obey(script: Script, commands: str) -> None:
+    for command in commands.split("; "):
+        script.obey(command)
+
+
+# -- an outdated disable -------------------------------------------------------------------------
+
+
+def after_a_hold(kind: str = "disable", size: int = 3) -> Script:
+    """cm1 held the pool, ended that and is off; cm2 leads."""
+    script = Script()
+    obey(script, f"pool {size}; run 3s; hold cm1 {kind}; run 2s; free cm1; run 2s")
+    obey(script, "power-off cm1; run 6s")
+    assert script.world.leaders() == ["cm2"]
+    return script
+
+
+def restore_the_hold(script: Script) -> None:
+    """cm1 gets the newest backup in which its hold is in force."""
+    machine = script.machine("cm1")
+    configs = [record.config for record, _ in reversed(machine.disk._copies)]
+    machine.restore(next(age for age, config in enumerate(configs) if config.now.hold))
+
+
+@pytest.mark.parametrize("size", [3, 7])
+def test_an_outdated_disable_is_a_limit(size: int) -> None:
+    """Also in a pool that is too large to compare its lists: there, at the second tree."""
+    script = after_a_hold(size=size)
+    restore_the_hold(script)
+    with pytest.raises(LimitReached):
+        obey(script, "cut cm1; power-on cm1; run 6s")
+    assert script.world.counters[OUTDATED_DISABLE] == 1
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "power-on cm1",
+        "cut-link cm1 cm2; power-on cm1",
+        "power-on cm1; run 1s; cut cm1",
+    ],
+)
+def test_a_holder_that_could_have_heard_is_no_limit(start: str) -> None:
+    """One whole link since its start, even for a moment, must tell it that the hold is over."""
+    script = after_a_hold()
+    restore_the_hold(script)
+    script.world.core = deaf("cm1")
+    with pytest.raises(BrokenPromise, match=TWO_LEADERS):
+        obey(script, f"{start}; run 6s")
+
+
+def test_an_outdated_pause_is_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a reboot the holder of a pause must ask a majority, though it is cut off."""
+    script = after_a_hold("pause")
+    restore_the_hold(script)
+    monkeypatch.setattr(Rules, "paused", property(lambda _: False))
+    script.machine("cm1").rules = replace(script.machine("cm1").rules)  # Computes `paused` anew.
+    with pytest.raises(BrokenPromise, match=TWO_LEADERS):
+        obey(script, "cut cm1; power-on cm1; run 6s")
+
+
+def test_a_disable_that_is_in_force_is_no_limit() -> None:
+    """Its holder is restored and starts cut off: a tree on another member is still a violation."""
+    script = Script()
+    obey(script, "pool 3; run 3s; hold cm1 disable; run 2s; power-off cm1")
+    restore_the_hold(script)
+    obey(script, "cut cm1; power-on cm1; run 6s")
+    with pytest.raises(BrokenPromise, match="two controllees run"):
+        script.machine("cm2").supervisor.init.start(65, Millis(10**9))
+
+
+# -- a split by losses ---------------------------------------------------------------------------
+
+
+def beside_a_leader(size: int, stall_ms: int, core: Core) -> World:
+    """Mode none: cm2 leads. cm1 starts with this core, and the first packet from cm2 is lost."""
+    world = World(pool_of(size, 0, Arbitration.NONE), 4, Faults())
+    first, *others = world.machines.values()
+    for machine in others:
+        machine.power_on()
+    world.run_for(3 * SETTLE_MS)
+    assert world.leaders() == ["cm2"]
+    lose_packet(world, "cm2", "cm1", stall_ms)
+    world.core = core
+    first.power_on()
+    return world
+
+
+def test_a_split_by_losses_is_a_limit() -> None:
+    """The day is counted and goes on, and one leader is left."""
+    world = beside_a_leader(2, LEASE_MS + 1500, REAL_CORE)
+    world.run_for(3 * SETTLE_MS)
+    assert world.counters[SPLIT_BY_LOSSES] == 1
+    assert agreed(world)
+
+
+def test_losses_for_less_than_a_lease_are_no_limit() -> None:
+    """A member that leads beside another one after a shorter stall breaks the promise."""
+    world = beside_a_leader(2, LEASE_MS - 100, deaf("cm1"))
+    with pytest.raises(BrokenPromise, match=COULD_TALK):
+        world.run_for(SETTLE_MS)
+
+
+def test_losses_that_a_third_member_bridges_are_no_limit() -> None:
+    """cm3 hears both and tells cm1 of the leader."""
+    world = beside_a_leader(3, LEASE_MS + 1500, deaf("cm1"))
+    with pytest.raises(BrokenPromise, match=COULD_TALK):
+        world.run_for(SETTLE_MS)
+
+
+def test_an_overlap_that_outlasts_the_losses_is_no_limit() -> None:
+    """Once the stream works again, the two leaders have the usual time to find each other."""
+    world = beside_a_leader(2, LEASE_MS + 1500, Core(step=stubborn))
+    world.machines[Name("cm2")].daemon._step = stubborn
+    world.run_for(SETTLE_MS)
+    assert world.counters[SPLIT_BY_LOSSES] == 1
+    with pytest.raises(BrokenPromise, match=COULD_TALK):
+        world.run_for(3 * SETTLE_MS)
+
+
+def test_limits_are_reported_and_need_not_happen() -> None:
+    """They are too rare for the rows that must happen in a thousand days."""
+    report = "\n".join(coverage.table(Counter()))
+    assert all(f"0  {limit}" in report for limit in LIMITS)
+    assert not set(LIMITS) & set(coverage.missing(Counter()))
