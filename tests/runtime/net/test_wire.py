@@ -25,10 +25,8 @@ from hadelect.core.vocabulary import (
 )
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
-from hadelect.runtime.net.decoding import Unheard
-from hadelect.runtime.net.fields import ProtocolError
 from hadelect.runtime.net.session import Session
-from hadelect.runtime.net.wire import Opened, Wire
+from hadelect.runtime.net.wire import Opened, ProtocolError, Unheard, Wire
 from hadelect.runtime.telemetry.metrics import Metrics
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
@@ -260,7 +258,7 @@ async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
     stream = Mock()
     stream.read = AsyncMock(side_effect=[envelope() + A_LATER_MESSAGE, THEIRS.encode(vote), None])
     heard: list[Opened] = []
-    session = Session(stream, OURS, Metrics())
+    session = Session(stream, OURS, Metrics(), is_dialled=True)
     assert await session.converse(heard.append) == "the peer ended the stream"
     assert [opened.message for opened in heard] == [vote]
 
