@@ -1,5 +1,7 @@
 """`python -m tests.simulator --seeds N`: N bad days, a summary, the first violation.
 
+A violation does not end the run: its seed is printed at once, and all such seeds at the end.
+
 Exit code 0 = no violation, and in a thousand days or more everything of the table happened;
 1 = otherwise. `--seed S --verbose` lives one day with every message.
 """
@@ -16,11 +18,13 @@ from multiprocessing import get_context
 
 from hadelect.core.frozen import dataclass
 from tests.simulator import coverage
+from tests.simulator.limits import LIMITS
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import KINDS, bad_day
 from tests.simulator.world import REAL_CORE, REPLICATING, Core
 
 CHUNK = 20  # Seeds for one worker at a time.
+PROGRESS = 1000  # Days between two lines that say how far a run is.
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +85,15 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     for outcome in lived(seeds, jobs, core, kind):
         if outcome.violation:  # A long run need not end before somebody looks.
             print(f"seed {outcome.seed}: {outcome.violation.splitlines()[0]}", flush=True)
+        for limit in LIMITS:
+            if outcome.counters[limit]:
+                print(f"seed {outcome.seed} reaches a stated {limit}", flush=True)
         (violations if outcome.violation else outcomes).append(outcome)
         coverage.summed(totals, outcome.counters)
+        done = len(outcomes) + len(violations)
+        if done % PROGRESS == 0 and done < len(seeds):
+            so_far = f"seeds {seeds[0]} to {outcome.seed} in {time.monotonic() - began:.0f} s"
+            print(f"{so_far}: {len(violations)} violations", flush=True)
     report(outcomes, violations, totals, time.monotonic() - began)
     never = coverage.missing(totals) if len(seeds) >= coverage.ENOUGH and not kind else []
     if never:

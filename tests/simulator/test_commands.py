@@ -35,6 +35,17 @@ def test_many_days_end_with_a_summary(
     assert "0 violations" in said
 
 
+def test_a_long_run_says_how_far_it_is(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """So a run that is cut short still proves something."""
+    monkeypatch.setattr(swarm_command, "PROGRESS", 2)
+    assert call(monkeypatch, "--seeds", "3", "--from", "5", "--jobs", "1", "--kind", "brief") == 0
+    first = capsys.readouterr().out.splitlines()[0]
+    assert first.startswith("seeds 5 to 6 in ")
+    assert first.endswith(": 0 violations")
+
+
 def test_several_processes_live_the_same_days(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
