@@ -22,11 +22,12 @@ UNIT := --numprocesses=4 --dist=worksteal --ignore=tests/e2e --ignore=tests/simu
 DEBIAN := e2fsprogs iproute2 nftables openssl procps util-linux
 # File systems and clocks that only `make test-all` tries; an NFS server, and what mounts it.
 MORE := btrfs-progs faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
+COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev demo test test-all check format proto docs unit e2e bench performance sim explore soak sim-soak clean
+.PHONY: install dev demo test test-all check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -107,6 +108,11 @@ performance: dev
 
 sim: install
 	$(PYTHON) -m tests.simulator --seeds $(SEEDS)
+
+# The same days, several times as fast, after some minutes in which core and simulator are compiled.
+sim-compiled: dev
+	scripts/debian-packages $(COMPILER)
+	$(PYTHON) scripts/sim_compiled.py --seeds $(SEEDS)
 
 # Every order of events in a small pool, to the depth that ten minutes allow.
 explore: install

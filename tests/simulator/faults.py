@@ -101,5 +101,5 @@ class Faults:
         return " ".join(f"{name}={it}" for name, it in named if it != getattr(kind, name))
 
 
-EVENTS = tuple(name for name, default in asdict(Faults()).items() if isinstance(default, int))
-EVENTS = EVENTS[EVENTS.index("power") :]
+_NUMBERS = tuple(name for name, default in asdict(Faults()).items() if isinstance(default, int))
+EVENTS = _NUMBERS[_NUMBERS.index("power") :]
