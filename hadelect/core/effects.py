@@ -183,7 +183,7 @@ Effect = (
 # --- How effects are carried out: one method for each, called by `carry_out` ---
 
 
-class Hands(Protocol):
+class EffectHandler(Protocol):
     """Implemented by runtime/driver.py and, in tests/simulator, by daemon.py and small.py."""
 
     def send(self, effect: Send) -> None: ...
@@ -192,7 +192,7 @@ class Hands(Protocol):
     def start(self, effect: Start) -> None: ...
     def extend(self, effect: Extend) -> None: ...
     def stop(self, effect: Stop) -> None: ...
-    def retitle(self, effect: ChangeTerm) -> None: ...
+    def change_term(self, effect: ChangeTerm) -> None: ...
     def end_tree(self, effect: End) -> None: ...
     def run_errand(self, effect: Run) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...
@@ -201,34 +201,34 @@ class Hands(Protocol):
     def quit(self, effect: Quit) -> None: ...
 
 
-def carry_out(effects: Iterable[Effect], hands: Hands) -> None:
+def carry_out(effects: Iterable[Effect], handler: EffectHandler) -> None:
     for effect in effects:
         match effect:
             case Send():
-                hands.send(effect)
+                handler.send(effect)
             case SendDatagram():
-                hands.send_datagram(effect)
+                handler.send_datagram(effect)
             case Persist():
-                hands.persist(effect)
+                handler.persist(effect)
             case Start():
-                hands.start(effect)
+                handler.start(effect)
             case Extend():
-                hands.extend(effect)
+                handler.extend(effect)
             case Stop():
-                hands.stop(effect)
+                handler.stop(effect)
             case ChangeTerm():
-                hands.retitle(effect)
+                handler.change_term(effect)
             case End():
-                hands.end_tree(effect)
+                handler.end_tree(effect)
             case Run():
-                hands.run_errand(effect)
+                handler.run_errand(effect)
             case Cancel():
-                hands.cancel(effect)
+                handler.cancel(effect)
             case Emit():
-                hands.emit(effect)
+                handler.emit(effect)
             case Answer():
-                hands.answer(effect)
+                handler.answer(effect)
             case Quit():
-                hands.quit(effect)
+                handler.quit(effect)
             case _:
                 assert_never(effect)

@@ -164,8 +164,8 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
         yield reason(
             Topic.CONTROLLEE_ENDS, name=name, count=count, window_seconds=window, limit=limit
         )
-    if leading.retitling is not None:
-        yield reason(Topic.HIGHER_TERM, term=leading.retitling[0])
+    if leading.higher_term is not None:
+        yield reason(Topic.HIGHER_TERM, term=leading.higher_term[0])
     yield from authority(rules, leading, now)
 
 

@@ -130,8 +130,8 @@ def on_alive_ack(rules: Rules, state: Draft, sender: Name, ack: AliveAck) -> Non
 
 def own_term(state: State) -> Term:
     """The term that we lead, or are about to lead."""
-    retitling = state.leading.retitling if state.leading else None
-    return retitling[0] if retitling else state.term
+    higher_term = state.leading.higher_term if state.leading else None
+    return higher_term[0] if higher_term else state.term
 
 
 # --- When two leaders meet ---
@@ -243,7 +243,7 @@ def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) ->
 def take_higher_term(rules: Rules, state: Draft) -> None:
     """Take a term above all known ones; lead it once on disk. The controllee is not touched."""
     leading = state.leading
-    if leading is None or leading.retitling is not None:
+    if leading is None or leading.higher_term is not None:
         return
     term = next_own_term(rules, state, state.now)
     if term > MAX_TERM:
@@ -252,16 +252,16 @@ def take_higher_term(rules: Rules, state: Draft) -> None:
         state.record, term=term, vote=rules.me, led=term, promised_term=term, promised_to=rules.me
     )
     serial = state.persist(record)
-    state.leading = replace(leading, retitling=(term, serial))
+    state.leading = replace(leading, higher_term=(term, serial))
 
 
 def on_term_durable(rules: Rules, state: Draft, written: Persisted) -> None:
     leading = state.leading
-    if leading is None or leading.retitling is None or written.serial < leading.retitling[1]:
+    if leading is None or leading.higher_term is None or written.serial < leading.higher_term[1]:
         return
-    new = leading.retitling[0]
+    new = leading.higher_term[0]
     state.do(ChangeTerm(state.term, new))
-    state.term, state.leading = new, replace(leading, retitling=None)
+    state.term, state.leading = new, replace(leading, higher_term=None)
     state.hooks = replace(state.hooks, told=None)  # The other's hooks may have moved our resources.
     remember(state, Leadership(new, rules.me), leading.secret_hash)
     state.tell(f"leads on as term {new}: above another leader's; the controllee is not touched")

@@ -159,7 +159,7 @@ class LeaderState:
     lacked: bool = False  # The last start found no state, and none has run since.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.
-    retitling: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
+    higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
     rival_since: Millis | None = None  # Since when another leader is heard.
     rival_at: Millis = LONG_AGO
     told_of: tuple[Name, Millis] | None = None  # A senior leader that others heard, and when.

@@ -67,7 +67,7 @@ class SupervisorPort(Protocol):
     def start(self, effect: effects.Start) -> None: ...
     def extend(self, effect: effects.Extend) -> None: ...
     def stop(self, effect: effects.Stop) -> None: ...
-    def retitle(self, effect: effects.ChangeTerm) -> None: ...
+    def change_term(self, effect: effects.ChangeTerm) -> None: ...
     def end(self, effect: effects.End) -> None: ...
     @property
     def errands(self) -> "ErrandPort": ...
@@ -125,7 +125,7 @@ class Waiting:
 
 
 class Driver:
-    """Carries out the core's effects: implements `Hands` of hadelect.core.effects."""
+    """Carries out the core's effects: implements `EffectHandler` of hadelect.core.effects."""
 
     def __init__(
         self,
@@ -312,7 +312,7 @@ class Driver:
             observer.late(late / 1000)
         self.hear(Tick(self._due))
 
-    # --- out: hadelect.core.effects.Hands -----------------------------------------------
+    # --- out: hadelect.core.effects.EffectHandler -----------------------------------------------
 
     def send(self, effect: effects.Send) -> None:
         self._world.peers.send(effect.to, effect.message)
@@ -335,8 +335,8 @@ class Driver:
     def stop(self, effect: effects.Stop) -> None:
         self._world.supervisor.stop(effect)
 
-    def retitle(self, effect: effects.ChangeTerm) -> None:
-        self._world.supervisor.retitle(effect)
+    def change_term(self, effect: effects.ChangeTerm) -> None:
+        self._world.supervisor.change_term(effect)
 
     def end_tree(self, effect: effects.End) -> None:
         self._world.supervisor.end(effect)

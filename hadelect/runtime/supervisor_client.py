@@ -494,7 +494,7 @@ class SupervisorClient:
             self._expect(self._acks.deadline)
         self._send(stop_body(effect.term, effect.because, kill=effect.kill))
 
-    def retitle(self, effect: ChangeTerm) -> None:
+    def change_term(self, effect: ChangeTerm) -> None:
         if effect.term == self._term:
             self._term = effect.to
             self._titles.add(effect.to)

@@ -125,7 +125,7 @@ class StandInSupervisor:
     def cancel(self, effect: Cancel) -> None:
         """It has run already."""
 
-    def retitle(self, effect: ChangeTerm) -> None:
+    def change_term(self, effect: ChangeTerm) -> None:
         self.running = effect.to
 
 

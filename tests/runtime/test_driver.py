@@ -81,7 +81,7 @@ class Hands(Observer):
     def start(self, effect: effects.Start) -> None:
         self.done.append(effect)
 
-    extend = stop = retitle = start
+    extend = stop = change_term = start
 
     def emit(self, effect: effects.Emit, operator: str) -> None:
         self.done.append((effect.because, operator))

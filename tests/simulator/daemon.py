@@ -1,4 +1,4 @@
-"""One life of a daemon: the real core, and the hands that carry out what it asks for.
+"""One life of a daemon: the real core, and the handler that carries out what it asks for.
 
 Law 1: the core sees its machine's clock and what its process reads, nothing else.
 Law 2 (for clients, docs/developer/supervision.md): a start or extend without an acknowledgement for
@@ -67,7 +67,7 @@ SLACK_MS = 50  # The init kills at the deadline; we look a little later.
 
 
 class Daemon(Sleeper):
-    """Implements `core.hands.Hands`."""
+    """Implements `core.effects.EffectHandler`."""
 
     def __init__(self, machine: "Machine", supervisor: "Supervisor") -> None:
         super().__init__(machine)
@@ -323,12 +323,12 @@ class Daemon(Sleeper):
         self.world.say(self.name, f"{verb} NEGOTIATOR of term {effect.term}")
         self._command(lambda: self.supervisor.stop(effect.term, kill=effect.kill))
 
-    def retitle(self, effect: ChangeTerm) -> None:
+    def change_term(self, effect: ChangeTerm) -> None:
         self.world.counters["terms taken without touching the controllee"] += 1
         self.world.say(self.name, f"NEGOTIATOR of term {effect.term} goes on as {effect.to}")
         if effect.term in self._killed:
             self._killed += (effect.to,)
-        self._command(lambda: self.supervisor.retitle(effect.term, effect.to))
+        self._command(lambda: self.supervisor.change_term(effect.term, effect.to))
 
     def end_tree(self, effect: End) -> None:
         self.world.say(self.name, f"ends NEGOTIATOR of term {effect.term}: {effect.because}")

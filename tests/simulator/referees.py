@@ -90,7 +90,7 @@ class Referees:
             self._unmoved(f"the controllee moves to {init.name}, term {init.term}")
         self._keep_looking()
 
-    def retitled(self, init: "Init") -> None:
+    def term_changed(self, init: "Init") -> None:
         self._check_token(init)
 
     def tree_killed(self, init: "Init") -> None:

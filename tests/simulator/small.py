@@ -191,7 +191,7 @@ def _secret(name: Name, serial: int) -> tuple[str, str]:
 
 
 class _Life:
-    """Implements `core.hands.Hands` for one step of one member, with all that answers within it."""
+    """Implements `core.effects.EffectHandler` for one step of one member, with all that answers within it."""
 
     def __init__(self, small: Small, node: Node, place: int) -> None:
         was = node.members[place]
@@ -281,7 +281,7 @@ class _Life:
         )
         self._waiting.append(over)
 
-    def retitle(self, effect: ChangeTerm) -> None:
+    def change_term(self, effect: ChangeTerm) -> None:
         if self._tree == effect.term:
             self._tree = effect.to
 

@@ -232,12 +232,12 @@ class Supervisor(Process):
             why = "it does not die"
             self._tell(ControlleeChanged(init.term, ControlleeState.STOP_FAILED, because=why))
 
-    def retitle(self, term: Term, to: Term) -> None:
+    def change_term(self, term: Term, to: Term) -> None:
         if self.term == term and term > self.released:
             self.term = to
             self.init.term = to
             if self.init.running:
-                self.world.referees.retitled(self.init)
+                self.world.referees.term_changed(self.init)
 
     # -- what becomes of the tree ----------------------------------------------------------------
 

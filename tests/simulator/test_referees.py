@@ -155,7 +155,7 @@ def test_a_token_that_goes_backwards() -> None:
     assert tree is not None
     tree.term = Term(term - 1)
     with pytest.raises(BrokenPromise, match="fencing token"):
-        world.referees.retitled(tree)
+        world.referees.term_changed(tree)
 
 
 def test_a_start_without_votes() -> None:

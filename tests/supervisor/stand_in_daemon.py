@@ -129,7 +129,7 @@ class StandIn:
             case "cancel":
                 self.client.errands.cancel(Cancel(order["id"]))
             case "retitle":
-                self.client.retitle(ChangeTerm(term, Term(order["to"])))
+                self.client.change_term(ChangeTerm(term, Term(order["to"])))
             case "raw":  # Whatever it is, as one packet.
                 os.write(self.fd, order["packet"].encode("latin-1"))
             case "start-and-die":  # The start is queued when the supervisor sees our end.

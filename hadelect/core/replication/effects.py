@@ -204,36 +204,36 @@ class ReplicationEffectHandler(Protocol):
     def emit(self, effect: Emit) -> None: ...
 
 
-def carry_out(effects: Iterable[Effect], hands: ReplicationEffectHandler) -> None:
+def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> None:
     for effect in effects:
         match effect:
             case Look():
-                hands.look(effect)
+                handler.look(effect)
             case Mark():
-                hands.mark(effect)
+                handler.mark(effect)
             case Snapshot():
-                hands.snapshot(effect)
+                handler.snapshot(effect)
             case Fetch():
-                hands.fetch(effect)
+                handler.fetch(effect)
             case Install():
-                hands.install(effect)
+                handler.install(effect)
             case Restore():
-                hands.restore(effect)
+                handler.restore(effect)
             case Cancel():
-                hands.cancel(effect)
+                handler.cancel(effect)
             case Announce():
-                hands.announce(effect)
+                handler.announce(effect)
             case Report():
-                hands.report(effect)
+                handler.report(effect)
             case ErrandDone():
-                hands.errand_done(effect)
+                handler.errand_done(effect)
             case Waive():
-                hands.waive(effect)
+                handler.waive(effect)
             case Answer():
-                hands.answer(effect)
+                handler.answer(effect)
             case Note():
-                hands.note(effect)
+                handler.note(effect)
             case Emit():
-                hands.emit(effect)
+                handler.emit(effect)
             case _:
                 assert_never(effect)
