@@ -126,8 +126,7 @@ def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 def is_ours(rules: Rules, state: State, term: Term) -> bool:
     """Whether `term` is our present leadership, or the one whose process tree it took over."""
-    if state.leading is None:
-        return False
+    assert state.leading is not None
     same_secret = any(
         entry.leadership == Leadership(term, rules.me)
         and entry.secret_hash == state.leading.secret_hash

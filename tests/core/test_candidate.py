@@ -163,6 +163,15 @@ def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
     assert member.state.patience_until == member.now + 2900
 
 
+def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
+    """The candidate asks again after a round."""
+    member = survivor()
+    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
+    member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
+    assert member.role() is Role.PASSIVE
+    assert sent(member.wait(member.rules.round_ms), PreVote, C)
+
+
 def test_a_question_that_overtook_the_resignation_is_asked_again() -> None:
     """The leader told us itself, without the secret, that it is over; a peer that has not heard it
     yet is not believed, but asked again 20 ms later.

@@ -339,6 +339,14 @@ def checked(**changes: Any) -> Member:
     return running_with(CommandKind.CHECK, **{**fast, **changes})
 
 
+def test_a_probe_that_outlives_the_tree_is_cancelled_after_the_resignation() -> None:
+    member = checked()
+    (run,) = of(member.wait(10), Run)
+    told = dead(member)
+    assert sent(told, Resign, B)
+    assert told[-1] == Cancel(run.id)
+
+
 def test_a_hung_controllee_is_restarted() -> None:
     """Three failures in a row end the tree; the leadership goes on, and it starts again."""
     member = checked()

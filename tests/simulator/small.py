@@ -191,7 +191,7 @@ def _secret(name: Name, serial: int) -> tuple[str, str]:
 
 
 class _Life:
-    """Implements `core.effects.EffectHandler` for one step of one member, with all that answers within it."""
+    """The EffectHandler for one step of one member, with all that answers within it."""
 
     def __init__(self, small: Small, node: Node, place: int) -> None:
         was = node.members[place]
