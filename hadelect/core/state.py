@@ -296,15 +296,14 @@ class Draft(State, frozen=False):
     A function that takes a Draft may change it; one that takes a State only reads.
     """
 
-    effects: tuple[Effect, ...] = ()
+    effects: tuple[Effect, ...] = ()  # Its only own field: `decision` cuts off the last one.
 
     @classmethod
     def of(cls, state: State) -> Self:
         return cls(*astuple(state))
 
     def decision(self) -> Decision:
-        fields = astuple(self)  # Those of State, then `effects`.
-        return Decision(State(*fields[:-1]), fields[-1])
+        return Decision(State(*astuple(self)[:-1]), self.effects)
 
     def do(self, *effects: Effect) -> None:
         self.effects += effects

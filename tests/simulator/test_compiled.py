@@ -1,0 +1,21 @@
+"""`make sim-compiled` rewrites the source: that must follow the core."""
+
+import subprocess
+import sys
+
+import pytest
+
+from scripts import sim_compiled
+
+
+@pytest.mark.full
+def test_the_copy_for_mypyc_has_no_type_errors(tmp_path):
+    """Otherwise mypyc refuses it, and only a long run would find that out."""
+    texts = sim_compiled.sources()
+    for file, text in texts.items():
+        (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / file).write_text(text)
+    compiled = [file for file in texts if file.name not in sim_compiled.INTERPRETED]
+    command = [sys.executable, "-m", "mypy", *sim_compiled.MYPY_OPTIONS, *compiled]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout
