@@ -17,7 +17,7 @@ from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import Member, leader_of, rules_of, standing, with_peer
 from tests.runtime.admin.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
 
-# All of the contract, but for those of the replication.
+# Names and labels that users rely on; tests/test_docs.py checks the complete list.
 CONTRACT = """
 is_leader, term, role{role}, leaders_seen, peer_up{peer}, peer_last_heard_seconds{peer},
 members_fit, redundancy, lease_remaining_seconds, controllee_up, controllee_restarts_total{cause},
