@@ -159,7 +159,7 @@ class LeaderState:
     lacked: bool = False  # The last start found no state, and none has run since.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.
-    retitling: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
+    higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
     rival_since: Millis | None = None  # Since when another leader is heard.
     rival_at: Millis = LONG_AGO
     told_of: tuple[Name, Millis] | None = None  # A senior leader that others heard, and when.
@@ -184,6 +184,7 @@ class Fitness:
 
     store: str = ""  # The state directory refuses our writes.
     store_retry_at: Millis = Millis(0)
+    program: str = ""  # This run has no controllee to start.
     leftover: str = ""  # A process of an earlier run is left.
     foreign: str = ""  # The controllee's program runs here, and hadelect did not start it.
     unready: str = ""  # It would be of no use here yet. It may lead all the same, after others.
@@ -295,15 +296,14 @@ class Draft(State, frozen=False):
     A function that takes a Draft may change it; one that takes a State only reads.
     """
 
-    effects: tuple[Effect, ...] = ()
+    effects: tuple[Effect, ...] = ()  # Its only own field: `decision` cuts off the last one.
 
     @classmethod
     def of(cls, state: State) -> Self:
         return cls(*astuple(state))
 
     def decision(self) -> Decision:
-        fields = astuple(self)  # Those of State, then `effects`.
-        return Decision(State(*fields[:-1]), fields[-1])
+        return Decision(State(*astuple(self)[:-1]), self.effects)
 
     def do(self, *effects: Effect) -> None:
         self.effects += effects
