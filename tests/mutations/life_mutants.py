@@ -95,8 +95,8 @@ RELOADS = (
     Mutant(
         "leads beside a scheduler that it did not start",
         "core/queries.py",
-        "        return fitness.leftover or fitness.store or fitness.foreign\n",
-        "        return fitness.leftover or fitness.store\n",
+        " or fitness.foreign or fitness.program:",
+        " or fitness.program:",
         "two schedulers run on that machine",
         story("story_foreign_controllee"),
     ),

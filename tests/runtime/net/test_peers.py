@@ -326,11 +326,12 @@ async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch
         await asyncio.sleep(0.1)
         assert junior.hellos() == 1
         monkeypatch.setattr(peers, "FRESH_SECONDS", 0)
-        for end, peer, count in ((junior, senior, 2), (senior, junior, 3)):
+        for end, peer in ((junior, senior), (senior, junior)):
             name = Name(peer.address.name)
             await until(lambda end=end, name=name: end.peers.link(name).session)  # type: ignore[misc]
+            before = junior.hellos()  # Both may dial: then there are two more.
             end.peers.refresh(name)
-            await until(lambda count=count: junior.hellos() == count)  # type: ignore[misc]
+            await until(lambda before=before: junior.hellos() > before)  # type: ignore[misc]
 
 
 async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
