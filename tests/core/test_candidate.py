@@ -163,6 +163,15 @@ def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
     assert member.state.patience_until == member.now + 2900
 
 
+def test_a_new_leader_that_only_a_peer_hears_is_known_by_hearsay() -> None:
+    """The last Alive of the old one says nothing about it."""
+    member = survivor()
+    said = standing(Role.LEADER, term=Term(130), leader=C)
+    member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
+    assert (member.state.leader, member.state.term) == (C, 130)
+    assert f"no more word of {C}, which only others heard" in reasons(member.wait(3500))
+
+
 def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
     """The candidate asks again after a round."""
     member = survivor()
