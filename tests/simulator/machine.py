@@ -47,6 +47,7 @@ class Machine:
         self.treeless = False  # No init can be raised any more: its record cannot be written.
         self.slow_quits = 0  # So many of the next graceful stops are ignored by the controllee.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.
+        self._pause: tuple[tuple[str, ...], int] = ((), 0)  # The last one: of what, how long.
         self._pids = 100
 
     @property
@@ -194,6 +195,12 @@ class Machine:
                 self.paused.append(process)
                 self.world.say(self.name, f"its {name} is stopped by SIGSTOP")
         self.world.referees.partings.note()
+        self._pause = (what, length_ms)
+        self.judge_pause()
+
+    def judge_pause(self) -> None:
+        """Note the present pause as a cause if it is too long for the lease in force now."""
+        what, length_ms = self._pause
         if self.paused and length_ms > self._harmless_ms(what):
             self.world.referees.causes.happened_to(self.name, "is paused", length_ms)
 

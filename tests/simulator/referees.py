@@ -250,6 +250,9 @@ class Referees:
         if not self.settled or lossy or self.world.faults.harsh:
             return
         if not self.causes.recent():
+            for machine in self.world.machines.values():
+                machine.judge_pause()  # The lease may have been shortened since it began.
+        if not self.causes.recent():
             self.broken(f"without a cause: {what}")
 
     def _keep_looking(self) -> None:

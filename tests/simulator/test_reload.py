@@ -21,8 +21,8 @@ SLOW = Faults(
 )  # So that something is under way at every reload.
 
 
-def pool(core: Core, timing: tuple[int, int, int], mode: Arbitration) -> World:
-    rules = tuple(timed(each, timing) for each in pool_of(3, 0, mode))
+def pool(core: Core, timing: tuple[int, int, int], mode: Arbitration, members: int = 3) -> World:
+    rules = tuple(timed(each, timing) for each in pool_of(members, 0, mode))
     world = World(rules, 4, SLOW, core)
     for machine in world.machines.values():
         machine.power_on()
@@ -132,3 +132,13 @@ def test_a_storm_of_reloads_moves_nothing(mode: Arbitration) -> None:
         reload(world, world.names[turn % 3], TIMINGS[turn % len(TIMINGS)])
         world.run_for(7)
     assert [machine.tree for machine in world.machines.values()] == trees
+
+
+def test_a_pause_that_a_shorter_lease_makes_too_long_is_a_cause() -> None:
+    """The supervisor is frozen for 2 s: harmless with a lease of 10 s, not with one of 1 s."""
+    world = pool(REAL_CORE, LONG, Arbitration.NONE, members=1)
+    world.machines["cm1"].pause(("supervisor",), 2000)
+    assert not world.referees.causes.entries
+    reload(world, "cm1", SHORT)
+    world.run_for(2000)
+    assert world.counters["inits killed by the daemon"] == 1
