@@ -86,6 +86,7 @@ from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Prom
 from hadelect.core.text import Topic, happening, reason
 from hadelect.core.text import because as said
 from hadelect.core.vocabulary import (
+    CALL_MS,
     LOCK,
     LONGEST_LEASE_MS,
     NO_TERM,
@@ -104,7 +105,6 @@ from hadelect.core.vocabulary import (
 
 __all__ = ["boot", "step", "wake_at"]
 
-CALL_MS = 3000  # Members call each other more often than that.
 REFUSAL_QUIET_MS = 10_000  # Minimum time between two log lines about one refused peer.
 
 

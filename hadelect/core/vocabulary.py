@@ -19,6 +19,7 @@ TERM_STRIDE = 64  # Terms are unique: term % TERM_STRIDE is the candidate's seat
 NO_TERM = Term(0)
 MAX_TERM = Term(2**53)  # Limit of the wire, and of exact numbers in JSON readers.
 LONGEST_LEASE_MS = Millis(15_000)  # Mode majority: the longest lease that any member may have.
+CALL_MS = 3000  # A member that starts is dialled within this time by all that miss it.
 LOCK = Name("lock")  # Mode lock: the peer that stands for the lock (lock.py).
 TERM_LEAP = 2**32  # No working member is further behind: one leadership a second for two years.
 

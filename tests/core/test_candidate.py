@@ -12,7 +12,6 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.member import CALL_MS
 from hadelect.core.messages import (
     AliveAck,
     Goodbye,
@@ -31,6 +30,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries import active_promise, leader_lives, obstacle, reached, unfit_because
 from hadelect.core.state import Phase
 from hadelect.core.vocabulary import (
+    CALL_MS,
     Arbitration,
     ControlleeState,
     Leadership,

@@ -8,7 +8,8 @@ Hellos, serve the stream, notice silence, begin again. Each piece of state has o
     Session    one stream's queue and its end (session.py)
 
 Law 1: a peer that is down costs only retries. They are at most a heartbeat apart, for the member
-       with the higher priority half a lease. A refused peer is retried slowly.
+       with the higher priority half a lease; never more than LONGEST_PAUSE. A refused peer is
+       retried slowly.
 Law 2: the member with the lower priority dials, both accept. If no connection comes about, the
        other one dials too: the first may find no address for it.
 Law 3: of two streams to one peer the newer one counts: it has the newer process or connection. If
@@ -37,7 +38,7 @@ from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wai
 from hadelect.core.events import Received
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
 from hadelect.core.state import LONG_AGO
-from hadelect.core.vocabulary import Millis, Name, Rules, public_name
+from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
 from hadelect.runtime import foreign
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net import transport
@@ -50,6 +51,8 @@ from hadelect.runtime.telemetry.log import RateLimited, and_more
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # How long a caller may take to send its Hello.
 QUICK_SECONDS = 0.25
+# Seconds between two attempts. A member that knows no peers leads if nobody calls it for CALL_MS.
+LONGEST_PAUSE = CALL_MS / 2000
 FIRST_BACKOFF = 0.05  # Seconds; doubles after every failure, up to a heartbeat.
 FRESH_SECONDS = 0.5  # A Probe does not replace a connection younger than this.
 STEADY_SECONDS = 1.0  # A stream that ended sooner counts as a failure.
@@ -127,20 +130,25 @@ class Link:
                     await self._dial(tasks)
             await self.sleep(random.uniform(0.01, 0.05))  # noqa: S311 - so that a quick end is no busy loop.
 
+    @property
+    def _turn(self) -> float:
+        """Seconds for which the member with the higher priority lets the other one dial."""
+        return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
+
     async def _wait_to_dial(self) -> None:
         """Without a stream the member with the lower priority dials at once, the other one after
-        half a lease. If there is a stream that is silent, both dial at once.
+        its turn. If there is a stream that is silent, both dial at once.
         """
         await self.wanted.wait()
         while self._we_are_senior and self.session is None:
-            await self.sleep(self._local.rules.lease_ms / 2000)
+            await self.sleep(self._turn)
             if self.wanted.is_set():
                 return
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
         """Seconds to wait after a failure: random and growing, so that not all dial at once."""
-        turn = self._local.rules.lease_ms / 2000 if self._we_are_senior else 0.0
+        turn = self._turn if self._we_are_senior else 0.0
         backoff = wait_random_exponential(multiplier=FIRST_BACKOFF, max=self._heartbeat)
 
         def pause(state: RetryCallState) -> float:
@@ -149,7 +157,7 @@ class Link:
             # The peers end each stream of a member that was removed at once.
             if isinstance(error, HandshakeRefused) or not rules.is_voter:
                 return rules.retry_refused_ms / 1000
-            return max(turn if self.session is None else 0.0, backoff(state))
+            return max(turn if self.session is None else 0.0, min(backoff(state), LONGEST_PAUSE))
 
         return pause
 

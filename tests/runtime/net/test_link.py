@@ -4,9 +4,11 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
+from tenacity import RetryCallState, Retrying
 
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, Hello, Message, Withdraw
-from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Term
+from hadelect.core.vocabulary import CALL_MS, Arbitration, Identity, Millis, Name, Term
 from hadelect.runtime.net.peers import Link
 from hadelect.runtime.net.session import Handshake, HandshakeRefused, Session
 from hadelect.runtime.net.wire import PROTOCOL, Opened
@@ -86,3 +88,13 @@ async def test_a_double_is_in_the_status_while_it_tries(monkeypatch: pytest.Monk
     assert list(link.warnings(Millis(18_000))) == [refused.value.because]
     now = Millis(19_000)
     assert not list(link.warnings(Millis(18_000)))
+
+
+def test_a_peer_is_dialled_before_it_would_lead_alone() -> None:
+    """Its file may name only itself: then it waits CALL_MS for a call, whatever our timing is."""
+    local = first_member(IDENTITY, [])
+    local.rules = replace(local.rules, heartbeat_ms=Millis(3750), lease_ms=Millis(15_000))
+    pause = Link(Name("cm2:1"), local, Handshake(local))._pause()
+    failed = RetryCallState(Retrying(), None, (), {})
+    failed.attempt_number = 20
+    assert max(pause(failed) for _ in range(100)) <= CALL_MS / 2000
