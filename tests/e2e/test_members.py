@@ -338,6 +338,8 @@ def test_an_empty_disk_and_an_old_file_join_again(build: Build) -> None:
     member(leader, "add", third.name)
     agree_on(lab, *lab.hosts)
     says(leader, "another order")
+    # The leader needs the new member's vote while the wiped one is mute.
+    until(lambda: "not yet" not in member(leader, "list", code=1), 60, lab.story)
     standby = next(host for host in lab.hosts[:2] if host is not leader)
     standby.power_off()
     shutil.rmtree(standby.home / "state")
