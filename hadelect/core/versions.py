@@ -74,6 +74,9 @@ class Replica:
     # Members whose replication daemons this one cannot talk to, and why. Earlier releases do not
     # report this.
     unreachable: tuple[tuple[Name, str], ...] = ()
+    # What an operator must look at, each with its remedy. The pool is not OK while there is one,
+    # but unlike a problem it keeps no controllee from starting.
+    warnings: tuple[str, ...] = ()
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

@@ -60,7 +60,7 @@ class Line(_message.Message):
     def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., ends: _Optional[_Iterable[_Union[End, _Mapping]]] = ..., store: _Optional[int] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -68,6 +68,7 @@ class Replica(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     LED_FIELD_NUMBER: _ClassVar[int]
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -75,7 +76,8 @@ class Replica(_message.Message):
     problem: str
     led: int
     unreachable: _containers.RepeatedCompositeFieldContainer[Unreachable]
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Unreachable(_message.Message):
     __slots__ = ("member", "because")

@@ -138,6 +138,32 @@ class Changed:
 
 
 @dataclass(frozen=True, slots=True)
+class Checked:
+    """Every write to the live files before `at` has been reported by Changed.
+
+    Silence proves nothing: a leader's lag counts from the last Checked. It comes twice a second
+    while a scheduler may run, or as often as the files can be checked.
+    """
+
+    at: Millis  # On the clock of `step`.
+
+
+@dataclass(frozen=True, slots=True)
+class SharesFiles:
+    """Our live files are also those of these members: STATE_FILE is on a disk that they share."""
+
+    peers: tuple[Name, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Warned:
+    """What an operator must look at. It replaces the earlier warnings about the same topic."""
+
+    topic: str
+    texts: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Looked:
     """Answers Look: the live files against `held`, exactly."""
 
@@ -258,6 +284,9 @@ Event = (
     | PeerDown
     | Heard
     | Changed
+    | Checked
+    | SharesFiles
+    | Warned
     | Looked
     | Marked
     | Snapped

@@ -33,6 +33,7 @@ from hadelect.core.replication.events import (
     Advert,
     AskRestore,
     Changed,
+    Checked,
     Event,
     Failed,
     Failure,
@@ -49,10 +50,12 @@ from hadelect.core.replication.events import (
     Prepare,
     Reloaded,
     Restored,
+    SharesFiles,
     Snapped,
     Tick,
     Told,
     Unwanted,
+    Warned,
 )
 from hadelect.core.replication.state import (
     LONG_AGO,
@@ -110,8 +113,11 @@ def go_on(rules: ReplicationRules, state: State) -> Decision:
 
 def handle_event(rules: ReplicationRules, state: State, event: Event) -> Decision:
     match event:
-        case Tick():
+        case Tick() | Checked() | SharesFiles():
             return Decision(state)
+        case Warned():
+            kept = [one for one in state.warned if one.topic != event.topic]
+            return Decision(replace(state, warned=(*kept, event)))
         case Told():
             return on_told(rules, lag.notice_unused_term(state, event), event)
         case HadGone():

@@ -58,7 +58,8 @@ def report(rules: ReplicationRules, state: State) -> Decision:
     ready, problem = verdict(rules, state)
     said = (state.version, state.known, ready, lag.lag_ms(state), problem)
     lost = lines.unreachable(rules, state)
-    replica = Replica(*said, led=state.told.term, unreachable=lost)
+    warnings = tuple([text for one in state.warned for text in one.texts])
+    replica = Replica(*said, led=state.told.term, unreachable=lost, warnings=warnings)
     old = state.reported
     same = old is not None and replace(replica, lag_ms=old.lag_ms) == old
     if same and not age_is_due(state, replica):

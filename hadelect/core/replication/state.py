@@ -6,7 +6,7 @@ from typing import Self
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication.effects import Effect, Work
-from hadelect.core.replication.events import Advert, AskRestore, Told
+from hadelect.core.replication.events import Advert, AskRestore, Told, Warned
 from hadelect.core.versions import Line, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
@@ -215,6 +215,7 @@ class State:
     note_due: Millis = LONG_AGO
     announced: Advert | None = None  # The last advert, without ages and `echoes`.
     reported: Replica | None = None
+    warned: tuple[Warned, ...] = ()
     # The last note: the version that we lack, `others`, and whether the copy's age is known.
     noted: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
     refused: str = ""  # Why the last Prepare of this leadership failed: said once.
