@@ -202,7 +202,7 @@ class Failed(_message.Message):
     def __init__(self, id: _Optional[int] = ..., because: _Optional[str] = ...) -> None: ...
 
 class Counts(_message.Message):
-    __slots__ = ("bytes_in", "bytes_out", "conflicts", "asides", "refused")
+    __slots__ = ("bytes_in", "bytes_out", "conflicts", "asides", "refused", "alarming_asides")
     class RefusedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -215,12 +215,14 @@ class Counts(_message.Message):
     CONFLICTS_FIELD_NUMBER: _ClassVar[int]
     ASIDES_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
+    ALARMING_ASIDES_FIELD_NUMBER: _ClassVar[int]
     bytes_in: int
     bytes_out: int
     conflicts: int
     asides: int
     refused: _containers.ScalarMap[str, int]
-    def __init__(self, bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., conflicts: _Optional[int] = ..., asides: _Optional[int] = ..., refused: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    alarming_asides: int
+    def __init__(self, bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., conflicts: _Optional[int] = ..., asides: _Optional[int] = ..., refused: _Optional[_Mapping[str, int]] = ..., alarming_asides: _Optional[int] = ...) -> None: ...
 
 class StateRequest(_message.Message):
     __slots__ = ()
