@@ -145,6 +145,7 @@ tests:
       - {series: 'hadelect_replica_lag_seconds{job="pool", instance="cm2"}', values: '90x900'}
       - {series: 'hadelect_peer_replica_lag_seconds{job="pool", instance="cm2", peer="cm1"}', values: '0x900'}
       - {series: 'hadelect_replica_asides{job="pool", instance="cm2"}', values: '1x900'}
+      - {series: 'hadelect_peer_replica_warnings{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
       - {series: 'hadelect_certificate_expiry_timestamp_seconds{job="pool", instance="cm2"}', values: '86400x900'}
       - {series: 'hadelect_role_transitions_total{job="pool", instance="cm2", to="LEADER"}', values: '0x10 2x10 4x880'}
       - {series: 'hadelect_controllee_restarts_total{job="pool", instance="cm2", cause="exit"}', values: '0+1x900'}
@@ -174,6 +175,7 @@ tests:
           - {labels: '{alertname="HadelectReplicaBehind"}', value: 1}
           - {labels: '{alertname="HadelectReplicationCut"}', value: 1}
           - {labels: '{alertname="HadelectReplicaAside"}', value: 1}
+          - {labels: '{alertname="HadelectReplicaWarning"}', value: 1}
           - {labels: '{alertname="HadelectCertificateExpires"}', value: 1}
       - expr: 'count(ALERTS{alertname="HadelectFlapping", alertstate="firing"})'
         eval_time: 20m
@@ -220,3 +222,15 @@ tests:
             exp_annotations:
               summary: "pool: automation has been off for an hour"
               description: "cm1 keeps the scheduler until 1970-01-01 02:00:00 +0000 UTC: switch (alice). `hadelect resume` or `enable` ends it."
+
+  - name: only saved copies that may hold lost changes alarm
+    interval: 15s
+    input_series:
+      - {series: 'hadelect_replica_asides{job="pool", instance="cm1"}', values: '2x10'}
+      - {series: 'hadelect_replica_asides_alarming{job="pool", instance="cm1"}', values: '0x10'}
+      - {series: 'hadelect_replica_asides{job="pool", instance="cm2"}', values: '2x10'}
+      - {series: 'hadelect_replica_asides_alarming{job="pool", instance="cm2"}', values: '1x10'}
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="HadelectReplicaAside"})'
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="cm2"}', value: 1}]

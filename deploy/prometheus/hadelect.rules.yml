@@ -180,11 +180,22 @@ groups:
           description: "Nothing can be handed over between these two; `hadelect status` gives the cause."
 
       - alert: HadelectReplicaAside
-        expr: max by (job, instance) (hadelect_replica_asides) > 0
+        # 0.2.0 and earlier do not say which copies alarm: there, all do.
+        expr: max by (job, instance) (hadelect_replica_asides_alarming or hadelect_replica_asides) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: copies of the state that lost a split are kept aside: {{ $value }}"
-          description: "`hadelect state list` names them; `hadelect state forget` once they were looked at."
+          summary: "{{ $labels.instance }}: saved copies of the state may hold lost changes: {{ $value }}"
+          description: "`hadelect state list` names them; `hadelect state restore` brings one back, `hadelect state forget` deletes it."
+
+      - alert: HadelectReplicaWarning
+        expr: >-
+          max by (job, instance) (hadelect_replica_warnings) > 0
+          or max by (job, peer) (hadelect_peer_replica_warnings) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the replicated state of {{ or $labels.peer $labels.instance }} needs attention"
+          description: "`hadelect status` says what is wrong, and what to do."
 
       - alert: HadelectCertificateExpires
         expr: hadelect_certificate_expiry_timestamp_seconds - time() < 14 * 86400

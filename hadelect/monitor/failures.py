@@ -10,6 +10,7 @@ their `PATTERNS`, a name in `What`, a row in `CONDITIONS`, one in docs/admin/mon
 """
 
 import re
+import zlib
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -209,7 +210,7 @@ class Failure:
     text: str
     begin: float
     end: float | None = None  # None = it lasts.
-    subject: str = ""  # A member, or a hook of one; "" = the pool.
+    subject: str = ""  # A member, or a hook or warning of one; "" = the pool.
 
     @property
     def critical(self) -> bool:
@@ -229,6 +230,7 @@ class Present:
     lag: Mapping[str, float] = {}
     paused_since: float | None = None  # Nobody takes over since then: an operator asked for that.
     paused: str = ""  # Who it was, and why.
+    warnings: tuple[tuple[str, str], ...] = ()  # About the replicated state: member and text.
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,6 +255,7 @@ def find(events: Iterable[Event], present: Present, limits: Limits) -> list[Fail
         *missing_members(present, limits),
         *clocks(present, limits),
         *old_copies(present, limits),
+        *warned_copies(present),
         *forgotten_pause(present),
     ]
     return merged(found, 0)
@@ -672,6 +675,13 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
         if allowed < lag < UNKNOWN_AGE:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
+
+
+def warned_copies(present: Present) -> Iterator[Failure]:
+    """Each warning is a subject of its own, so that a member's second one is announced, too."""
+    for member, warning in present.warnings:
+        subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
+        yield Failure(What.REPLICATION, f"{member}: {warning}", present.now, None, subject)
 
 
 # --- Several failures that are one ---

@@ -461,6 +461,7 @@ class Daemon:
             bytes_out=metrics.bytes_out,
             conflicts=metrics.conflicts,
             asides=len(self.state_view.asides),
+            alarming_asides=metrics.alarming_asides,
             refused=metrics.refusals,
         )
 

@@ -32,6 +32,7 @@ class Metrics:
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = CollectorRegistry()
         self.bytes_in = self.bytes_out = self.conflicts = 0
+        self.alarming_asides = 0  # Saved copies that may hold lost changes.
         self.refusals = dict.fromkeys(REFUSED, 0)
         self._counters()
         self._gauges()
@@ -75,6 +76,10 @@ class Metrics:
         self._ready = gauge("replica_ready", "1: a controllee could start on our copy now.")
         self._problem = gauge("replica_problem", "1: no controllee should be started on our copy.")
         self.asides = gauge("replica_asides", "Lines that lost and are kept aside here.")
+        self._alarming_asides = gauge(
+            "replica_asides_alarming", "Saved copies here that may hold lost changes."
+        )
+        self._warnings = gauge("replica_warnings", "What an operator must look at in our copy.")
         self.had_up = gauge("replica_had_up", "1 while the HAD beside this daemon is connected.")
         self.peer_up = gauge("replica_peer_up", "1 while its daemon is connected.", "peer")
         self.memory = gauge("replica_memory_bytes", "Resident memory of this daemon, at its peak.")
@@ -123,6 +128,8 @@ class Metrics:
         self._lag.set(replica.lag_ms / 1000)
         self._ready.set(replica.ready)
         self._problem.set(bool(replica.problem))
+        self._warnings.set(len(replica.warnings))
+        self._alarming_asides.set(self.alarming_asides)
         self.peer_up.clear()  # Members may have been removed.
         for name, up in connected.items():
             self.peer_up.labels(name).set(up)

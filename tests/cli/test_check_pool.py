@@ -131,3 +131,14 @@ def test_no_scheduler_is_critical_in_a_pause(pool: Pool, hadelect: Terminal) -> 
     assert answer.code == 2
     assert answer.out.startswith(f"CRITICAL: {one} leads in term 7, NEGOTIATOR stopped")
     assert "`hadelect restart` starts it" in answer.out
+
+
+def test_a_warning_about_a_copy(pool: Pool, hadelect: Terminal) -> None:
+    """`check pool` and `status` exit with 1, and print it once with the member's name."""
+    warned = copy_of(5)
+    warned.warnings.append("the directory is another one; mount the disk")
+    replicating(pool, copy_of(5), copy_of(5), warned)
+    for command in ("check pool", "status"):
+        answer = hadelect(command)
+        assert answer.code == 1
+        assert answer.out.count(f"{pool.names[2]}: {warned.warnings[0]}") == 1

@@ -181,6 +181,20 @@ def test_a_copy_of_the_state_that_is_behind(monitored: Monitored) -> None:
     assert "over: " in monitored.mail()
 
 
+def test_each_warning_about_a_copy_is_announced(monitored: Monitored) -> None:
+    """A second one of the same member, too; and that they are over."""
+    names = monitored.pool.names
+    warned = healthy(names, names[2])
+    for text in ("a mount: unmount it", "a saved copy: look at it"):
+        warned.members[2].replica.warnings.append(text)
+        monitored.members[2].change(warned)
+        assert monitored.run() == 1
+        assert f"{names[2]}: {text}" in monitored.mail()
+    monitored.members[2].change(healthy(names, names[2]))
+    assert monitored.run() == 0
+    assert "over: " in monitored.mail()
+
+
 def test_clocks_that_differ(monitored: Monitored) -> None:
     """By an hour: that is a failure, but a handover does not become two schedulers."""
     monitored.members[1].clock_ahead = 3600

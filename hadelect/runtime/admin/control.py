@@ -166,7 +166,7 @@ def _said(peer: PeerView) -> object:
 
 def _copy(replica: Replica | None) -> object:
     """Without the lag, which changes all the time."""
-    return replica and (replica.version, replica.ready, replica.problem)
+    return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
 
 
 # --- Operators' commands: carried out here, or forwarded to the right member ---

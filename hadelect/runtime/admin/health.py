@@ -119,7 +119,13 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
         fault = _fault(row, leader)
         if fault and not (paused and row.reachable and not row.fit):
             faults.append(fault)
-    return faults
+    return faults + [f"{member}: {text}" for member, text in state_warnings(view)]
+
+
+def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
+    """What an operator must look at in the replicated state: the member, and its text."""
+    living = (row for row in view.members if row.reachable)
+    return [(row.member, text) for row in living for text in row.replica.warnings]
 
 
 def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:

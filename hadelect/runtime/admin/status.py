@@ -582,6 +582,7 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             ready=replica.ready,
             problem=replica.problem,
             unreachable=[name for name, _ in replica.unreachable],
+            warnings=replica.warnings,
         )
     )
 
@@ -598,6 +599,7 @@ def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
         "ready": told.ready,
         "problem": told.problem,
         "unreachable": list(told.unreachable),
+        "warnings": list(told.warnings),
     }
 
 

@@ -12,7 +12,7 @@ Law 3: members are upgraded one by one, so a later version does no harm. Unknown
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import TypeVar, assert_never
 
@@ -207,6 +207,9 @@ def words(value: str, what: str) -> str:
 # Members send it in standings and votes, and a replication daemon sends it to its HAD.
 
 MAX_PEERS = 255
+# Every heartbeat carries the warnings. Together they take a tenth of MAX_BYTES at most.
+MAX_WARNINGS = 8
+MAX_WARNING_BYTES = 800
 
 
 def put_replica(replica: Replica) -> replication_pb2.Replica:
@@ -215,13 +218,32 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         known=put_version(replica.known),
         ready=replica.ready,
         lag_ms=min(replica.lag_ms, MAX_NUMBER),
-        problem=replica.problem[:MAX_WORDS],
+        problem=put_words(replica.problem),
         led=replica.led,
         unreachable=[
             replication_pb2.Unreachable(member=name, because=because[:MAX_WORDS])
             for name, because in replica.unreachable
         ],
+        warnings=fit_warnings(replica.warnings),
     )
+
+
+def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
+    """Cut them to the limits. Too many are no error: a warning must never end a stream."""
+    if len(warnings) > MAX_WARNINGS:
+        shown = warnings[: MAX_WARNINGS - 1]
+        more = f"{len(warnings) - len(shown)} more warnings are shown when these are mended"
+        warnings = [*shown, more]
+    return tuple([_shortened(printable(warning)) for warning in warnings])
+
+
+def _shortened(warning: str) -> str:
+    """Cut out the middle: the cause is at the beginning, and the remedy at the end."""
+    data, gap = warning.encode(), " … ".encode()
+    if len(data) <= MAX_WARNING_BYTES:
+        return warning
+    half = (MAX_WARNING_BYTES - len(gap)) // 2
+    return (data[:half] + gap + data[-half:]).decode(errors="ignore")
 
 
 def put_version(version: Version | None) -> replication_pb2.Version | None:
@@ -246,6 +268,7 @@ def take_replica(said: replication_pb2.Replica) -> Replica:
             (Name(text(one.member, "unreachable")), words(one.because, "because"))
             for one in said.unreachable
         ),
+        warnings=fit_warnings(said.warnings),
     )
 
 

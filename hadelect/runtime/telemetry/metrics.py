@@ -253,6 +253,13 @@ class ReplicaMetrics:
         self._lag = gauge("replica_lag_seconds", "What a promotion of this member could lose.")
         self._problem = gauge("replica_problem", "1: no controllee should be started on our copy.")
         self._asides = gauge("replica_asides", "Copies that lost a conflict and are kept here.")
+        self._alarming_asides = gauge(
+            "replica_asides_alarming", "Saved copies here that may hold lost changes."
+        )
+        self._warnings = gauge("replica_warnings", "What an operator must look at in our copy.")
+        self._peer_warnings = gauge(
+            "peer_replica_warnings", "What an operator must look at in this peer's copy.", "peer"
+        )
         self._peer_lag = gauge(
             "peer_replica_lag_seconds", "Seconds of changes that it lacks.", "peer"
         )
@@ -292,6 +299,7 @@ class ReplicaMetrics:
         for what, number in counts.refused.items():
             self._refused.labels(what).inc(more(last.refused[what], number))
         self._asides.set(counts.asides)
+        self._alarming_asides.set(counts.alarming_asides)
 
     def show(self, rules: Rules, state: State, now: Millis) -> None:
         own = copy_now(state, now) or NOTHING
@@ -300,12 +308,14 @@ class ReplicaMetrics:
         self._sequence.set(own.version.sequence if own.version else 0)
         self._lag.set(own.lag_ms / 1000 if is_known else nan)
         self._problem.set(bool(own.problem))
+        self._warnings.set(len(own.warnings))
         if state.replica is None:
             return
         for peer in state.peers:
             said = copy_of(state, peer, now) if reaches(rules, peer, now) else None
             self._peer_lag.labels(peer.name).set(said.lag_ms / 1000 if said else nan)
             self._peer_problem.labels(peer.name).set(bool(said.problem) if said else nan)
+            self._peer_warnings.labels(peer.name).set(len(said.warnings) if said else nan)
             cut = bool(no_link(rules, state, peer.name))
             self._peer_unreachable.labels(peer.name).set(cut if said else nan)
 

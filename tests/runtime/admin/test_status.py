@@ -216,6 +216,7 @@ def test_copies_of_the_state() -> None:
         "ready": True,
         "problem": "",
         "unreachable": [],
+        "warnings": [],
     }
     later = status_dict(status_of(FACTS, {}, state, Millis(NOW + 500)))["members"]
     assert later[1]["replica"]["lag_seconds"] == 100.5
@@ -342,3 +343,16 @@ def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
     fault = judge_pool(reply).faults[0]
     assert "it is tried again" in fault
     assert f"`hadelect retry {A}`" in fault
+
+
+def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> None:
+    """Our own and a peer's are named with the member. Both members stay fit."""
+    ours, theirs = Replica(warnings=("ours: mend it",)), Replica(warnings=("theirs: mend it",))
+    state = replicating(ours, theirs)
+    reply = status_of(FACTS, {}, state, NOW)
+    assert judge_pool(reply).faults[-2:] == (f"{A}: theirs: mend it", f"{B}: ours: mend it")
+    assert f"degraded: {A}: theirs: mend it" in page(reply)
+    assert status_dict(reply)["members"][0]["replica"]["warnings"] == ["theirs: mend it"]
+    unwarned = status_of(FACTS, {}, replicating(Replica(), Replica()), NOW)
+    assert [row.fit for row in reply.members] == [row.fit for row in unwarned.members]
+    assert "theirs" not in page(status_of(FACTS, {}, state, Millis(NOW + 3000)))

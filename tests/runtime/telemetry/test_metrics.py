@@ -196,3 +196,13 @@ def test_a_pause_shows_who_asked_why_and_until_when() -> None:
     assert shown(Hold(A, True, because, 1, 7201)) == [({"holder": A, "because": because}, 7201)]
     assert shown(Hold(A, True, "why", 1)) == [({"holder": A, "because": "why"}, float("inf"))]
     assert shown(None) == []
+
+
+def test_warnings_about_copies_are_counted() -> None:
+    """Those of a peer, too: one member alone can raise the alert."""
+    state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
+    warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=warned))
+    text = full().text(RULES, state, NOW).decode()
+    assert value(text, "hadelect_replica_warnings") == 1
+    assert value(text, f'hadelect_peer_replica_warnings{{peer="{C}"}}') == 2
