@@ -370,8 +370,6 @@ class Member:
             *filter(None, own + files),
             *self._for_next_start(),
         ]
-        if self._replication is not None and self._replication.asides:
-            warnings.append(self._replication.warning())
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
             warnings.append(unfenced(self.rules))
         for peer in self.driver.state.peers:

@@ -89,7 +89,6 @@ class ReplicationClient(Observer):
         self._answers = False  # The daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
         self._limits: dict[int, asyncio.TimerHandle] = {}
-        self.asides = 0  # Lost versions of the state that the daemon keeps here.
 
     # --- for the driver ------------------------------------------------------------------------
 
@@ -251,7 +250,6 @@ class ReplicationClient(Observer):
                 because = words(said.failed.because, "because")
                 self._end(said.failed.id, Outcome.FAILED, because)
             case "counts":
-                self.asides = said.counts.asides
                 self._counting.count(said.counts)
             case "said":
                 self._hear(ReplicationSaid(words(said.said.because, "said"), said.said.warning))
@@ -271,12 +269,6 @@ class ReplicationClient(Observer):
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
         self._changed(replace(self._replica, ready=False, problem=self._no_answer_text()))
-
-    def warning(self) -> str:
-        return (
-            f"copies of the state that lost are kept aside here ({self.asides}):"
-            " `hadelect state list` names them, `hadelect state forget` removes one"
-        )
 
     def _no_answer_text(self) -> str:
         return (

@@ -311,7 +311,7 @@ async def test_what_the_daemon_counts_goes_on_over_its_restarts(tmp_path: Path) 
         for counts in (
             pb.Counts(bytes_in=10, bytes_out=3, conflicts=1, asides=1, refused={"rot": 2}),
             pb.Counts(bytes_in=15, bytes_out=3, conflicts=1, asides=1),
-            pb.Counts(bytes_in=4, conflicts=1, asides=1, refused={"rot": 1}),
+            pb.Counts(bytes_in=4, conflicts=1, asides=1, alarming_asides=1, refused={"rot": 1}),
         ):
             await daemon.say(pb.ToHad(counts=counts))
         await daemon.say(pb.ToHad(replica=HELD))
@@ -321,7 +321,7 @@ async def test_what_the_daemon_counts_goes_on_over_its_restarts(tmp_path: Path) 
         assert side.count("hadelect_replica_conflicts_total") == 1
         assert side.count("hadelect_replica_refused_total", what="rot") == 3
         assert side.count("hadelect_replica_asides") == 1
-        assert side.client.warning().startswith("copies of the state that lost")
+        assert side.count("hadelect_replica_asides_alarming") == 1
 
 
 def test_who_is_told_of() -> None:
