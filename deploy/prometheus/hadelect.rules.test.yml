@@ -234,3 +234,16 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="HadelectReplicaAside"})'
         eval_time: 2m
         exp_samples: [{labels: '{instance="cm2"}', value: 1}]
+
+  - name: an unknown lag is not called a year
+    interval: 15s
+    input_series:
+      - {series: 'hadelect_replica_lag_seconds{job="pool", instance="cm1"}', values: '31622400x10'}
+    alert_rule_test:
+      - alertname: HadelectReplicaBehind
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: pool, instance: cm1}
+            exp_annotations:
+              summary: "pool: a failover to cm1 now would lose an unknown amount of changes"
+              description: "`hadelect state list` there shows what it waits for."

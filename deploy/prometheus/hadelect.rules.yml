@@ -168,7 +168,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: a failover to {{ or $labels.peer $labels.instance }} now would lose {{ $value | humanizeDuration }} of changes"
+          summary: "{{ $labels.job }}: a failover to {{ or $labels.peer $labels.instance }} now would lose {{ if ge $value 31536000.0 }}an unknown amount{{ else }}{{ $value | humanizeDuration }}{{ end }} of changes"
           description: "`hadelect state list` there shows what it waits for."
 
       - alert: HadelectReplicationCut

@@ -27,6 +27,7 @@ from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
+from hadelect.core.queries import lag_in_words
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.runtime.admin.health import Verdict, judge_pool, leaders
 
@@ -152,10 +153,10 @@ def missing_copies(rows: list[MemberStatus]) -> Iterator[str]:
 
 def copy_text(row: MemberStatus) -> str:
     """`cm2:51450 holds 7.42, 12 s behind`."""
-    behind = row.replica.lag_seconds
-    late = f", {age(behind)} behind" if behind >= NOTABLE_LAG else ""
+    behind = row.replica.lag_seconds if row.replica.version else 0
+    late = f", {lag_in_words(behind, age(behind))}" if behind >= NOTABLE_LAG else ""
     problem = f"; {row.replica.problem}" if row.replica.problem else ""
-    return f"{row.member} holds {row.replica.version or 'nothing yet'}{late}{problem}"
+    return f"{row.member} holds {row.replica.version or 'none'}{late}{problem}"
 
 
 async def missing_daemons(pool: PoolView) -> list[str]:

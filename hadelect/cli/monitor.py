@@ -270,7 +270,7 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
             if one.trouble
         },
         ahead={one.name: one.ahead for one in readers if one.ahead is not None},
-        lag={n: row.replica.lag_seconds for n, row in reached.items() if row.HasField("replica")},
+        lag={n: row.replica.lag_seconds for n, row in reached.items() if row.replica.version},
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
         warnings=tuple(state_warnings(view)),

@@ -36,6 +36,7 @@ from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
+from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
 from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, is_held_back, judge_pool
 from hadelect.runtime.admin.status import explain_dict, status_dict
@@ -379,8 +380,8 @@ def _state(row: MemberStatus) -> Text:
     text, lag = row.replica.version or "none", row.replica.lag_seconds
     if not row.reachable:
         return Text(f"was {text}")
-    if lag >= 1:
-        text += f" (-{age(lag)})"
+    if row.replica.version and lag >= 1:
+        text += " (lag unknown)" if lag >= UNKNOWN_LAG_SECONDS else f" (-{age(lag)})"
     return Text(text, style="red" if row.replica.problem else "")
 
 

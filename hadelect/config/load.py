@@ -327,6 +327,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         max_flight=_max_flight(settings),
         lock_file=settings.path("HAD_LOCK_FILE"),
         replication=replication.spec(settings, me, log),
+        max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         values=settings.in_force(),
         digest=_digest(settings),
     )

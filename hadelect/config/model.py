@@ -136,6 +136,7 @@ class Config:
     max_flight: int = 16_000_000  # Bytes of the flight recorder's files; 0 = off.
     lock_file: Path | None = None  # HAD_LOCK_FILE.
     replication: ReplicationSpec | None = None  # None = no state is replicated to this member.
+    max_lag: float = 300.0  # REPLICATION_MAX_LAG, by which a witness judges the others' copies.
     warnings: tuple[str, ...] = ()
     values: tuple[tuple[str, str], ...] = ()  # Every variable, with its text in force.
     digest: str = ""  # Of all values that should be equal on all members.

@@ -168,18 +168,27 @@ def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
 #
 # Law: While another member leads and writes, a copy grows older than its replication daemon
 #      reported. The leader's own copy, and any copy while nobody leads, is as old as reported.
+#
+# A lag of 0 says that the copy equals the leader's files. The replication daemon reports at once
+# when that ends, so 0 stays 0 as long as such a report would reach us.
+
+UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknown".
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:
     """Our own copy, with its present age."""
     leads = state.role is Role.LEADER
-    return aged(state, state.replica, now - state.replica_at, leads=leads)
+    fresh = state.replica is not None and not state.replica.problem  # A silent daemon is a problem.
+    return aged(state, state.replica, now - state.replica_at, leads=leads, fresh=fresh)
 
 
 def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
     """A peer's copy, with its present age."""
     leads = state.leader == peer.name
-    return aged(state, said_by(peer), now - peer.said_at, leads=leads)
+    since = now - peer.said_at
+    lease_ms = peer.standing.longest_lease_ms if peer.standing and not peer.gone else 0
+    fresh = 2 * since < lease_ms  # It reports at least four times in a lease.
+    return aged(state, said_by(peer), since, leads=leads, fresh=fresh)
 
 
 def told_to_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
@@ -196,10 +205,19 @@ def said_by(peer: PeerView) -> Replica | None:
     return peer.standing.replica if peer.standing else None
 
 
-def aged(state: State, said: Replica | None, since: int, *, leads: bool) -> Replica | None:
-    if said is None or leads or state.leader is None:
+def aged(
+    state: State, said: Replica | None, since: int, *, leads: bool, fresh: bool
+) -> Replica | None:
+    if said is None or leads or state.leader is None or (fresh and not said.lag_ms):
         return said
     return replace(said, lag_ms=Millis(said.lag_ms + max(0, since)))
+
+
+def lag_in_words(lag_seconds: float, length: str = "") -> str:
+    """`3.1 s behind`, or `lag unknown`. `length`: the same time in other units."""
+    if lag_seconds >= UNKNOWN_LAG_SECONDS:
+        return "lag unknown"
+    return f"{length or f'{lag_seconds:.1f} s'} behind"
 
 
 # --- Which peers a member reaches, which are fit, which is next, why the member waits ---

@@ -19,6 +19,7 @@ from itertools import islice
 from typing import Any
 
 from hadelect.core.frozen import dataclass, replace
+from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.runtime.clock import seconds_of
 
@@ -177,7 +178,6 @@ MUTE = 15.0  # Seconds for which votes may not count after the start of a whole 
 SHORTEST_RUN = 1.0  # Seconds: a scheduler that ends sooner has failed to start.
 FLAPS = 3  # So many changes of the leader within an hour that nobody ordered.
 RELAPSE = 300.0  # Seconds: what fails again so soon has not been well.
-UNKNOWN_AGE = 365 * 86_400.0  # Seconds: a copy that is said to be older has no known age.
 PAUSE_PATIENCE = 3600.0  # Seconds: a longer pause may have been forgotten.
 STATE_PATIENCE = 60.0  # Seconds: a replication daemon that restarts is no failure.
 
@@ -672,7 +672,7 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
     """A copy that is still being fetched is no problem to its member, however late it comes."""
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
-        if allowed < lag < UNKNOWN_AGE:
+        if allowed < lag < UNKNOWN_LAG_SECONDS:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 

@@ -180,7 +180,7 @@ def rules_of(
         check_digest=check_digest(config),
         start_grace_ms=millis(config.controllee.start_grace),
         replicates=config.replication is not None,
-        max_lag_ms=millis(config.replication.max_lag if config.replication else 0.0),
+        max_lag_ms=millis(config.replication.max_lag if config.replication else config.max_lag),
     )
 
 

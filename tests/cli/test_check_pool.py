@@ -142,3 +142,16 @@ def test_a_warning_about_a_copy(pool: Pool, hadelect: Terminal) -> None:
         answer = hadelect(command)
         assert answer.code == 1
         assert answer.out.count(f"{pool.names[2]}: {warned.warnings[0]}") == 1
+
+
+def test_no_copy_and_an_unknown_lag(pool: Pool, hadelect: Terminal) -> None:
+    """Both are reported as a lag of a year. People read `none` and `unknown`."""
+    year = 366 * 86_400
+    replicating(pool, copy_of(5), copy_of(5, lag=year), ReplicaStatus(lag_seconds=year))
+    assert hadelect("check pool").out.splitlines()[-2:] == [
+        f"state: {pool.names[1]} holds 65.5, lag unknown",
+        f"state: {pool.names[2]} holds none",
+    ]
+    table = hadelect("status").out
+    assert "65.5 (lag unknown)" in table
+    assert "(-" not in table

@@ -88,7 +88,7 @@ def test_copies_of_the_state_are_shown() -> None:
     lines = drawn(reply, 100)
     one, two, three = (next(x for x in lines if x.startswith(f"cm{i} ")) for i in (1, 2, 3))
     assert " 65.42 " in two
-    assert "none (-6 min)" in three
+    assert three.split()[6:8] == ["none", "NO"]
     assert one.split()[5] == "-"
     assert all(len(line) <= 80 for line in drawn(reply, 80))
 

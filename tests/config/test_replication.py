@@ -10,6 +10,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_replication
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
+from hadelect.runtime.membership import rules_of
 from hadelect.runtime.reload import differences, reloaded
 
 USE = (
@@ -179,3 +180,10 @@ def test_a_reload_keeps_what_the_files_hang_on(loaded: Loaded) -> None:
     assert merged.roots == old.replication.roots
     assert merged.rate_limit == 2**20
     assert reloaded(old, loaded()).replication == old.replication
+
+
+def test_a_witness_knows_how_old_a_copy_may_be(loaded: Loaded) -> None:
+    """It has no copy, but its `status` judges those of the others."""
+    witness = ("HAD_WITNESS_LIST = 127.0.0.1:5004", "HAD_ARGS = -p 5004")
+    config = loaded(*USE, *witness, "HAD_ARBITRATION = majority", "REPLICATION_MAX_LAG = 70")
+    assert rules_of(config).max_lag_ms == 70_000

@@ -12,9 +12,11 @@ from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, t
 from hadelect.core.frozen import dataclass
 from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.queries import (
+    UNKNOWN_LAG_SECONDS,
     copy_now,
     copy_of,
     failures_left,
+    lag_in_words,
     leader_lives,
     leads,
     reached,
@@ -607,7 +609,7 @@ def replica_words(told: ReplicaStatus) -> str:
     """For example `state 7.42, 3.1 s behind`."""
     if not told.version:
         return "no state yet"
-    behind = f", {told.lag_seconds:.1f} s behind" if told.lag_seconds >= 1 else ""
+    behind = f", {lag_in_words(told.lag_seconds)}" if told.lag_seconds >= 1 else ""
     return f"state {told.version}{behind}"
 
 
@@ -622,10 +624,18 @@ def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
         if name in leading and replica.problem:
             yield f"{name} leads, and its state goes nowhere: {replica.problem}"
         if replica.lag_ms > rules.max_lag_ms:
-            behind, limit = seconds(replica.lag_ms), seconds(rules.max_lag_ms)
-            yield f"{name}'s state is {behind:.0f} s behind (REPLICATION_MAX_LAG = {limit:g})"
+            yield _too_old(rules, name, replica)
     yield from _no_links(rules, state, copies)
     yield from _conflicts([(name, replica.version) for name, replica in copies])
+
+
+def _too_old(rules: Rules, name: Name, replica: Replica) -> str:
+    behind, limit = seconds(replica.lag_ms), seconds(rules.max_lag_ms)
+    if replica.version is None:
+        return f"{name} has no copy of the state"
+    if behind >= UNKNOWN_LAG_SECONDS:
+        return f"the lag of {name}'s state is unknown"
+    return f"{name}'s state is {behind:.0f} s behind (REPLICATION_MAX_LAG = {limit:g})"
 
 
 def _no_links(rules: Rules, state: State, copies: list[tuple[Name, Replica]]) -> Iterator[str]:

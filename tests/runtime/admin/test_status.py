@@ -6,6 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.pool_config import settings_of
+from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.state import Check, State
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
@@ -356,3 +357,31 @@ def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> No
     unwarned = status_of(FACTS, {}, replicating(Replica(), Replica()), NOW)
     assert [row.fit for row in reply.members] == [row.fit for row in unwarned.members]
     assert "theirs" not in page(status_of(FACTS, {}, state, Millis(NOW + 3000)))
+
+
+def lags(state: State, after_ms: int) -> list[float]:
+    rows = status_of(FACTS, {}, state, Millis(NOW + after_ms)).members
+    return [row.replica.lag_seconds for row in rows[1:]]
+
+
+def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
+    """A peer that went silent ages, and so does our own copy when its daemon is silent."""
+    equal = replace(LEADS, role=Role.PASSIVE, replica=THEIRS, longest_lease_ms=Millis(3000))
+    state = replicating(THEIRS, THEIRS)
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=equal))
+    assert lags(state, 1000) == [0, 0]
+    assert lags(state, 2000) == [0, 2]
+    assert lags(replace(state, replica=replace(THEIRS, problem="no answer")), 1000) == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("version", "said"), [(None, "has no copy of the state"), (OWN.version, "lag unknown")]
+)
+def test_no_copy_is_a_year_behind(version: Version | None, said: str) -> None:
+    """Not on the page, in a warning or in an explanation. JSON keeps the number."""
+    state = replicating(Replica(version, lag_ms=UNKNOWN_MS), THEIRS)
+    reply = status_of(FACTS, {}, state, NOW)
+    text = page(reply, [line.text for line in explain_reply(RULES, state, B, NOW).lines])
+    assert said in text
+    assert "behind" not in text
+    assert status_dict(reply)["members"][1]["replica"]["lag_seconds"] == UNKNOWN_MS / 1000

@@ -250,6 +250,16 @@ def test_a_cut_link(look: Open, serve: Serve) -> None:
     has(page, "#members", "cm3 does not hear it, cm2 does")
 
 
+def test_a_warning_about_a_copy(look: Open, serve: Serve) -> None:
+    """The page is not green, and names the member. An unknown lag is not shown as a year."""
+    warned = row(A)
+    warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
+    page = look(serve(status(warned, leader(B), row(C))))
+    has(page, "#warnings", "mend it", "cm1")
+    has(page, "#members", "7.4, lag unknown")
+    assert page.locator("html").get_attribute("data-state") == "warn"
+
+
 def test_trouble(look: Open, serve: Serve) -> None:
     """A leader whose scheduler does not run, and two leaders, are not shown as well."""
     page = look(serve(status(row(A), leader(B, state="stop_failed"), row(C))))

@@ -105,11 +105,11 @@ def test_a_standby_alone_sees_two_leaders_and_a_stuck_tree() -> None:
 
 def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
     """Not as old as they were when their members said it."""
-    state = replace(follower(), replica=THEIRS, replica_at=NOW)
+    state = replace(follower(), replica=replace(THEIRS, lag_ms=Millis(50)), replica_at=NOW)
     copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
     state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=copied))
     text = full().text(RULES, state, Millis(NOW + 700)).decode()
-    assert value(text, "hadelect_replica_lag_seconds") == 0.7
+    assert value(text, "hadelect_replica_lag_seconds") == 0.75
     assert value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}') == 0.8
 
 
