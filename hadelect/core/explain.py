@@ -18,6 +18,7 @@ from hadelect.core.queries import (
     electors_heard,
     is_candidate_peer,
     is_idle,
+    lag_in_words,
     leader_lives,
     leads,
     obstacles,
@@ -424,7 +425,9 @@ def lines(rules: Rules, state: State) -> Iterator[Reason]:
         yield reason(Topic.STATE_NONE)
     else:
         lag = seconds(mine.lag_ms)
-        yield reason(Topic.STATE, version=str(mine.version), lag_seconds=lag)
+        yield reason(
+            Topic.STATE, version=str(mine.version), lag_seconds=lag, behind=lag_in_words(lag)
+        )
     for name in reached(rules, state, state.now):
         if because := replica_gate.no_link(rules, state, name):
             yield hindrance(Topic.PEER_STATE_NO_LINK, peer=name, because=because)

@@ -20,6 +20,7 @@ from hadelect.core.queries import (
     credible,
     electors_heard,
     is_proven_over,
+    lag_in_words,
     leader_lives,
     led_term,
     reaches,
@@ -302,4 +303,4 @@ def age(said: Replica) -> str:
     """A copy's age in words, like `7.42, 3.1 s behind`."""
     if said.version is None:
         return "it has no copy yet"
-    return f"{said.version}, {seconds(said.lag_ms):.1f} s behind"
+    return f"{said.version}, {lag_in_words(seconds(said.lag_ms))}"

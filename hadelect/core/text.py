@@ -510,7 +510,7 @@ REASONS: dict[Topic, str] = {
     Topic.HIGHER_TERM: "takes term {term} once it is on disk; the controllee is not touched",
     Topic.SUCCESSOR: "if it fails, {successor} takes over: the most senior that could",
     Topic.NO_SUCCESSOR: "if it fails, nobody could take over",
-    Topic.STATE: "its copy of the state is {version}, {lag_seconds:.1f} s behind",
+    Topic.STATE: "its copy of the state is {version}, {behind}",
     Topic.STATE_NONE: "it has no copy of the state yet",
     Topic.STATE_PROBLEM: "its state goes nowhere: {because}",
     Topic.STATE_AWAITED: "{name} does not start yet: {because}",

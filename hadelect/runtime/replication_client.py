@@ -268,7 +268,10 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        self._changed(replace(self._replica, ready=False, problem=self._no_answer_text()))
+        last = self._replica
+        if last.version is not None and not last.lag_ms:  # That may have ended in its silence.
+            last = replace(last, lag_ms=Millis(round(SILENT_SECONDS * 1000)))
+        self._changed(replace(last, ready=False, problem=self._no_answer_text()))
 
     def _no_answer_text(self) -> str:
         return (
