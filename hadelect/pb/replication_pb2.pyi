@@ -392,26 +392,48 @@ class Word(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., seal: _Optional[bytes] = ..., said: _Optional[bytes] = ...) -> None: ...
 
 class Spoken(_message.Message):
-    __slots__ = ("greeting", "advert")
+    __slots__ = ("greeting", "advert", "markers", "accounts")
     GREETING_FIELD_NUMBER: _ClassVar[int]
     ADVERT_FIELD_NUMBER: _ClassVar[int]
+    MARKERS_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     greeting: Greeting
     advert: Advert
-    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., advert: _Optional[_Union[Advert, _Mapping]] = ...) -> None: ...
+    markers: bool
+    accounts: Accounts
+    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., advert: _Optional[_Union[Advert, _Mapping]] = ..., markers: _Optional[bool] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ...) -> None: ...
+
+class Accounts(_message.Message):
+    __slots__ = ("accounts",)
+    ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    accounts: _containers.RepeatedCompositeFieldContainer[Account]
+    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ...) -> None: ...
+
+class Account(_message.Message):
+    __slots__ = ("name", "number", "is_group")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    IS_GROUP_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    number: int
+    is_group: bool
+    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., is_group: _Optional[bool] = ...) -> None: ...
 
 class Greeting(_message.Message):
-    __slots__ = ("version", "members", "roots", "life", "nonce")
+    __slots__ = ("version", "members", "roots", "life", "nonce", "compares_files")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
     LIFE_FIELD_NUMBER: _ClassVar[int]
     NONCE_FIELD_NUMBER: _ClassVar[int]
+    COMPARES_FILES_FIELD_NUMBER: _ClassVar[int]
     version: str
     members: _containers.RepeatedScalarFieldContainer[str]
     roots: int
     life: bytes
     nonce: bytes
-    def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ...) -> None: ...
+    compares_files: bool
+    def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ...) -> None: ...
 
 class Advert(_message.Message):
     __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote")

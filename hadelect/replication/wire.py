@@ -22,6 +22,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
 from hadelect.runtime.net.wire import (
     MAX_NUMBER,
+    MAX_TEXT,
     ProtocolError,
     bounded,
     put_version,
@@ -43,6 +44,7 @@ from hadelect.runtime.net.wire import (
 PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # Of one Word or one FromHad.
 NONCE = 16  # Bytes of a nonce, and of `life`, the random id of a process.
+MAX_ACCOUNTS = 32  # More are not compared.
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +56,16 @@ class Greeting:
     roots: int
     life: bytes
     nonce: bytes = b""
+    compares_files: bool = False  # 0.2.0 and earlier do not.
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """A user or a group of one machine."""
+
+    name: str
+    number: int
+    is_group: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +168,7 @@ def put_greeting(greeting: Greeting) -> bytes:
         roots=greeting.roots,
         life=greeting.life,
         nonce=greeting.nonce,
+        compares_files=greeting.compares_files,
     )
     return pb.Spoken(greeting=said).SerializeToString()
 
@@ -170,7 +183,39 @@ def take_greeting(said: bytes) -> Greeting:
         raise ProtocolError(f"life and nonce are {NONCE} bytes each")
     members = tuple(text(name, "member") for name in greeting.members)
     version = text(greeting.version, "version")
-    return Greeting(version, members, greeting.roots, greeting.life, greeting.nonce)
+    life, nonce = greeting.life, greeting.nonce
+    return Greeting(version, members, greeting.roots, life, nonce, greeting.compares_files)
+
+
+def put_markers(*, answer: bool) -> bytes:
+    return pb.Spoken(markers=answer).SerializeToString()
+
+
+def take_markers(said: bytes) -> bool:
+    """Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, said)
+    if spoken.WhichOneof("words") != "markers":
+        raise ProtocolError("no answer about the marker files")
+    return spoken.markers
+
+
+def put_accounts(accounts: Sequence[Account]) -> bytes:
+    """To be appended to an advert: protobuf reads both as one message."""
+    said = [
+        pb.Account(name=one.name, number=one.number, is_group=one.is_group)
+        for one in accounts[:MAX_ACCOUNTS]
+        if one.name.isprintable() and 0 < len(one.name) <= MAX_TEXT
+    ]
+    return pb.Spoken(accounts=pb.Accounts(accounts=said)).SerializeToString()
+
+
+def take_accounts(said: bytes) -> tuple[Account, ...] | None:
+    """Those beside an advert; None = there are none. Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, said)
+    if not spoken.HasField("accounts"):
+        return None
+    listed = spoken.accounts.accounts[:MAX_ACCOUNTS]
+    return tuple(Account(text(one.name, "account"), one.number, one.is_group) for one in listed)
 
 
 def put_advert(advert: Advert) -> bytes:
