@@ -15,7 +15,7 @@ import fcntl
 import os
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
@@ -282,6 +282,9 @@ class Store:
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
+    # Why nothing may be written now, with path and remedy; "" = it may. The argument: whether the
+    # work serves to replace the live files. Otherwise it takes a version of them.
+    obstacle: Callable[[bool], str]
 
     @classmethod
     def open(cls, directory: Path, roots: Sequence[Path], options: Options) -> Self:
@@ -298,6 +301,7 @@ class Store:
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
+        self.obstacle = lambda _: ""
         self._asides = AsideCopies(directory / "aside")
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         self._incoming: IncomingVersion | None = None
@@ -342,6 +346,10 @@ class Store:
         for number in self._parts.catalog.unfinished():
             self._parts.abandon(number)
         self._read_held()
+
+    def _refuse_obstacle(self, *, replaces: bool) -> None:
+        if because := self.obstacle(replaces):
+            raise StoreError(because)
 
     def _read_held(self) -> None:
         catalog = self._parts.catalog
@@ -388,6 +396,7 @@ class Store:
         `line_of`, if nothing has changed; mark() makes a version in that case. Raises
         UnstableError, and EmptyStateError unless `accept_empty`.
         """
+        self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
         with store_errors("STATE_FILE or its shadow"):
             taken = take_snapshot(self._parts, line_of, exact=exact, accept_empty=accept_empty)
@@ -429,6 +438,8 @@ class Store:
         behind = is_behind(self._parts) and self._incoming is None
         if not behind or self._lost == self._parts.catalog.live_number:
             return False
+        if self.obstacle(True):  # No error: a new leader's mark() must go on.
+            return False
         more = False
         try:
             with store_errors("the shadow of STATE_FILE"):
@@ -452,6 +463,7 @@ class Store:
         GoneError if the base is unknown, and Refused if the version is older than the held one or
         has no digest.
         """
+        self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
         if line != self.held and not newer(line.version, held):
@@ -470,6 +482,7 @@ class Store:
         Returns the path of that copy; None if nothing would be lost, as when files were only
         deleted.
         """
+        self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         if line not in {self.received, self.held}:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
@@ -515,6 +528,7 @@ class Store:
 
         Raises GoneError, LockedError.
         """
+        self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         old = self._parts.catalog.need(version)
         self._parts.written.close()
