@@ -17,10 +17,11 @@ from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.config import checks, commands
 from hadelect.config.checks import place_warnings
-from hadelect.config.errors import ConfigError, in_full
+from hadelect.config.errors import ConfigError, in_full, printable
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_member
+from hadelect.config.state_faults import state_faults
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
@@ -87,6 +88,7 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
         found = (certificate_warnings, peer_names, missing_arping, place_warnings)
         warnings = [warning for look in found for warning in look(config)]
         report = report_of(changed(config, warnings=(*config.warnings, *warnings)))
+        report = with_state_faults(report, state_faults(config))
     except ConfigError as error:
         report = report_of_error(error)
     end_as_plugin(asdict(report), report.lines(), form)
@@ -190,6 +192,16 @@ def report_of(config: Config) -> ConfigReport:
         digest=config.digest,
         variables={name: text for name, text in config.values if text},
     )
+
+
+def with_state_faults(report: ConfigReport, faults: tuple[str, ...]) -> ConfigReport:
+    """These are errors, although the daemons start: earlier releases ran with them."""
+    if not faults:
+        return report
+    summary = (
+        f"{counted(len(faults), 'error')}; the daemons would start, but replication would fail"
+    )
+    return replace(report, status="critical", summary=summary, errors=tuple(map(printable, faults)))
 
 
 def report_of_error(error: ConfigError) -> ConfigReport:

@@ -13,6 +13,7 @@ from pathlib import Path
 from hadelect.config import commands, replication, values
 from hadelect.config.errors import Finding, Refused
 from hadelect.config.model import Address, Config, survives
+from hadelect.config.mounts import file_system_of
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import Kind
@@ -374,7 +375,6 @@ def encoding(settings: Settings) -> None:
 
 # --- Mode lock: where the lock is, and whether the other machines can see it there ---
 
-MOUNTS = Path("/proc/self/mountinfo")
 FSTAB = Path("/etc/fstab")
 # File systems that no other machine sees.
 LOCAL_FILE_SYSTEMS = frozenset(
@@ -430,16 +430,6 @@ def unmounted(path: Path) -> str:
     above = [place for place in places if place in path.parents]
     nearest = max(above, key=lambda place: len(place.parts), default=None)
     return str(nearest) if nearest is not None and not nearest.is_mount() else ""
-
-
-def file_system_of(path: Path) -> str:
-    """The type of the file system that holds `path`; "" = unknown."""
-    found, length, path = "", 0, path.resolve()
-    for words in map(str.split, _lines(MOUNTS)):
-        place = Path(words[4].replace("\\040", " "))
-        if (place == path or place in path.parents) and len(place.parts) >= length:
-            found, length = words[words.index("-") + 1], len(place.parts)
-    return found
 
 
 def _lines(file: Path) -> list[str]:

@@ -84,10 +84,10 @@ def test_a_file_system_of_this_machine_alone(
     mounts.write_text(
         f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 8:1 / {tmp_path} rw shared:1 - xfs /dev/b rw\n"
     )
-    monkeypatch.setattr(checks, "MOUNTS", mounts)
+    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", mounts)
     assert checks.file_system_of(tmp_path / "x") == "xfs"
     others = ("HAD_LIST=127.0.0.1:1001 10.0.0.9:1002", "HAD_ALLOW_INSECURE=true")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", *others)
     assert "a file system of this machine (xfs)" in "\n".join(checks.place_warnings(config))
-    monkeypatch.setattr(checks, "MOUNTS", tmp_path / "none")
+    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", tmp_path / "none")
     assert checks.file_system_of(tmp_path) == ""

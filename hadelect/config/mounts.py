@@ -1,0 +1,68 @@
+"""The mounts that this process sees, from /proc/self/mountinfo.
+
+Device numbers do not show a bind mount of the same file system; this table does.
+"""
+
+import os
+import re
+from functools import lru_cache
+from pathlib import Path
+
+from hadelect.core.frozen import dataclass
+
+MOUNTINFO = Path("/proc/self/mountinfo")
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    parent: int  # The id of the mount that it is mounted on.
+    point: Path
+    file_system: str
+
+
+def mounts() -> tuple[Mount, ...]:
+    """The oldest first; none without /proc."""
+    try:
+        return _parsed_table(MOUNTINFO.read_bytes())
+    except OSError:
+        return ()
+
+
+@lru_cache(maxsize=1)  # The store asks before every version, and the table rarely changes.
+def _parsed_table(table: bytes) -> tuple[Mount, ...]:
+    return tuple(_parsed(line.split(b" ")) for line in table.split(b"\n") if line)
+
+
+def _parsed(words: list[bytes]) -> Mount:
+    point = re.sub(rb"\\([0-7]{3})", lambda octal: bytes([int(octal[1], 8)]), words[4])
+    file_system = os.fsdecode(words[words.index(b"-") + 1])
+    return Mount(int(words[1]), Path(os.fsdecode(point)), file_system)
+
+
+def mounts_within(path: Path) -> list[Path]:
+    """The mount points at or below `path`, without those that a later mount above it hides."""
+    path = Path(os.path.realpath(path.parent), path.name)
+    prefix = f"{path}/"
+    found = [mount for mount in mounts() if f"{mount.point}/".startswith(prefix)]
+    holder = _mount_id(path.parent) if found else None
+    return [mount.point for mount in found if holder in {None, mount.parent}]
+
+
+def _mount_id(directory: Path) -> int | None:
+    """The id of the mount that holds this directory; None = unknown."""
+    try:
+        fd = os.open(directory, os.O_PATH | os.O_CLOEXEC)
+        try:
+            found = re.search(r"mnt_id:\s*(\d+)", Path(f"/proc/self/fdinfo/{fd}").read_text())
+        finally:
+            os.close(fd)
+    except OSError:
+        return None
+    return int(found[1]) if found else None
+
+
+def file_system_of(path: Path) -> str:
+    """The type of the file system that holds `path`; "" = unknown."""
+    path = Path(os.path.realpath(path))
+    above = [mount for mount in reversed(mounts()) if path.is_relative_to(mount.point)]
+    return max(above, key=lambda mount: len(mount.point.parts)).file_system if above else ""

@@ -1,0 +1,83 @@
+"""Set-ups of STATE_FILE that cannot work, as far as one machine can tell.
+
+`check config` fails for them. The daemons still start, because earlier releases ran with them: the
+replication daemon warns, and refuses only the work that would do harm. Each text has its remedy.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from hadelect.config.model import Config, ControlleeSpec
+from hadelect.config.mounts import mounts_within
+from hadelect.config.scheduler_state import state_place
+
+WILDCARDS = frozenset("*?[")
+
+
+def state_faults(config: Config) -> tuple[str, ...]:
+    """All of them. This may run a program: do not call it on the event loop."""
+    if config.replication is None:
+        return ()
+    roots = config.replication.roots
+    return (*path_faults(roots), *other_place(config.controllee, roots))
+
+
+def path_faults(roots: Sequence[Path]) -> Iterator[str]:
+    """Those that are cheap to find."""
+    yield from wildcards(roots)
+    yield from mounts_in_state(roots)
+    yield from mounts_in_shadows(roots)
+
+
+def wildcards(roots: Sequence[Path]) -> Iterator[str]:
+    """A file that really has such a character in its name is fine."""
+    for root in roots:
+        patterns = (path for path in (root, *root.parents) if WILDCARDS & set(path.name))
+        if not all(map(os.path.lexists, patterns)):
+            yield (
+                f"STATE_FILE: {root} has a wildcard, which is not expanded, so these files are not"
+                " replicated; name their directory or each file, and restart the replication daemon"
+            )
+
+
+def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
+    """An installation would carry such a mount away, and delete the files in it."""
+    for root in roots:
+        for point in mounts_within(root):
+            remedy = "mount it outside STATE_FILE, and put a symbolic link in its place"
+            if _is_same(point, root):
+                remedy = "mount the directory above it instead"
+            yield f"STATE_FILE: {point} is a mount point, so no version is installed; {remedy}"
+
+
+def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
+    """Every version writes to the second copy, on the leader too."""
+    for root in roots:
+        for point in mounts_within(root.with_name(f".{root.name}.hadelect")):
+            yield (
+                f"STATE_FILE: {point} is a mount point in the second copy of {root}, so no version"
+                " is taken or installed; unmount it"
+            )
+
+
+def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """The scheduler keeps its state outside STATE_FILE."""
+    place = state_place(scheduler)
+    if place is None:
+        return
+    real = Path(os.path.realpath(place.path))
+    if not any(_is_same(path, root) for path in (real, *real.parents) for root in roots):
+        yield (
+            f"STATE_FILE does not contain {real}, where {scheduler.name} keeps its state"
+            f" ({place.source}), so that is not replicated; put it into STATE_FILE on all members,"
+            " and restart the replication daemons"
+        )
+
+
+def _is_same(one: Path, other: Path) -> bool:
+    """Whether both name one entry, also through links and bind mounts. It need not exist yet."""
+    try:
+        return one.name == other.name and one.parent.samefile(other.parent)
+    except OSError:
+        return os.path.realpath(one) == os.path.realpath(other)

@@ -1,0 +1,160 @@
+"""Set-ups of STATE_FILE that cannot work: `check config` fails, but the daemons still load them."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from hadelect.cli.check import check
+from hadelect.config.load import load_replication
+from hadelect.config.model import ControlleeSpec
+from hadelect.config.scheduler_state import state_place
+from hadelect.config.state_faults import other_place, path_faults
+from tests.mounting import bound
+
+
+def test_check_config_fails_and_the_daemons_start(good: Path, tmp_path: Path) -> None:
+    """The pool may have run with this file before."""
+    sets = [
+        "HAD_USE_REPLICATION = true",
+        "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",
+        f"STATE_FILE = {tmp_path}/*.db",
+    ]
+    load_replication(good, sets, {})
+    options = [word for one in sets for word in ("--set", one)]
+    result = CliRunner().invoke(check, ["config", "--config", str(good), *options])
+    assert result.exit_code == 2
+    assert result.output.startswith("CRITICAL: 1 error; the daemons would start")
+    assert f"error: STATE_FILE: {tmp_path}/*.db has a wildcard" in result.output
+
+
+@pytest.mark.parametrize(
+    ("name", "faults"), [("a?", 1), ("[ab]", 1), ("*/x", 1), ("[1]", 0), ("[1]/new", 0), ("new", 0)]
+)
+def test_wildcards(tmp_path: Path, name: str, faults: int) -> None:
+    """A directory that really has such a name is no pattern."""
+    (tmp_path / "[1]").mkdir()
+    assert len(list(path_faults([tmp_path / name]))) == faults
+
+
+@pytest.mark.parametrize("name", ["state", "state/a b", "state/file", ".state.hadelect/x"])
+def test_bind_mounts_of_the_same_device(tmp_path: Path, name: str) -> None:
+    """At the root, below it, of a file, in the second copy; also by way of a link."""
+    for directory in ("spool/state/a b", "spool/.state.hadelect/x", "spool/state2"):
+        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / "spool/state/file").touch()
+    (tmp_path / "link").symlink_to("spool")
+    point, roots = tmp_path / "spool" / name, [tmp_path / "link/state"]
+    with bound(point, point):
+        (fault,) = path_faults(roots)
+        assert f"{point} is a mount point" in fault
+    with bound(tmp_path / "spool/state2", tmp_path / "spool/state2"):
+        assert not list(path_faults(roots))
+
+
+def test_a_mount_that_another_one_hides_is_no_fault(tmp_path: Path) -> None:
+    """It is still in the table, but not below the directory that is used."""
+    for directory in ("spool/state/x", "disk/state/x"):
+        (tmp_path / directory).mkdir(parents=True)
+    below = tmp_path / "spool/state/x"
+    with bound(below, below), bound(tmp_path / "disk", tmp_path / "spool"):
+        assert not list(path_faults([tmp_path / "spool/state"]))
+
+
+def slurmctld(home: Path, text: str) -> ControlleeSpec:
+    (home / "slurm.conf").write_text(f"ClusterName=Demo\n{text}\n")
+    return ControlleeSpec("SLURMCTLD", ("/opt/slurmctld", "-f", str(home / "slurm.conf")))
+
+
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        ("StateSaveLocation=/a", "/a"),
+        ('statesavelocation = "/a b" # StateSaveLocation=/c', "/a b"),
+        ("SlurmUser=slurm StateSaveLocation=\\\n/a", "/a"),
+        ("StateSaveLocation=/a\nStateSaveLocation=/b", "/b"),
+        ("StateSaveLocation=/a\nInclude demo.conf", "/included"),
+        ("include %c.conf", "/included"),
+        ("", "/var/spool"),
+        ("StateSaveLocation=/a\nInclude missing.conf", None),
+        ("Include slurm.conf", None),
+        ("StateSaveLocation=relative", None),
+        ("StateSaveLocation=/a\0", None),
+    ],
+)
+def test_where_slurmctld_keeps_its_state(tmp_path: Path, text: str, place: str | None) -> None:
+    """What cannot be read whole is unknown."""
+    (tmp_path / "demo.conf").write_text("StateSaveLocation=/included\n")
+    found = state_place(slurmctld(tmp_path, text))
+    assert (found and str(found.path)) == place
+
+
+def test_which_slurm_conf_is_read(tmp_path: Path) -> None:
+    """-f wins over SLURM_CONF. The default of a foreign build, and a wrapper, are unknown."""
+    slurmctld(tmp_path, "StateSaveLocation=/a")
+    conf = str(tmp_path / "slurm.conf")
+    assert state_place(ControlleeSpec("X", ("/opt/slurmctld",), (("SLURM_CONF", conf),)))
+    assert state_place(
+        ControlleeSpec("X", ("/opt/slurmctld", f"-Df{conf}"), (("SLURM_CONF", "/"),))
+    )
+    assert not state_place(ControlleeSpec("X", ("/opt/slurmctld",), (("SLURM_CONF", ""),)))
+    assert not state_place(ControlleeSpec("X", ("/opt/wrapper", "-f", conf)))
+
+
+@pytest.mark.parametrize(
+    ("place", "root", "faults"),
+    [
+        ("real/state", "real/state", 0),
+        ("real/state/new", "real/state", 0),
+        ("link/state", "real/state", 0),
+        ("real/state", "link/state", 0),
+        ("real/other", "real/state", 1),
+        ("real", "real/state", 1),
+        ("real/state/out", "real/state", 1),
+    ],
+)
+def test_state_file_must_contain_it(tmp_path: Path, place: str, root: str, faults: int) -> None:
+    """Links are followed, also one that leads out of STATE_FILE."""
+    (tmp_path / "real/state").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("real")
+    (tmp_path / "real/state/out").symlink_to(tmp_path / "elsewhere")
+    scheduler = slurmctld(tmp_path, f"StateSaveLocation={tmp_path / place}")
+    assert len(list(other_place(scheduler, [tmp_path / root]))) == faults
+
+
+def negotiator(home: Path, tool: str, *arguments: str) -> ControlleeSpec:
+    """An installation of HTCondor whose condor_config_val runs these lines of shell."""
+    (home / "bin").mkdir(exist_ok=True)
+    (home / "bin/condor_config_val").write_text(f"#!/bin/sh\n{tool}\n")
+    (home / "bin/condor_config_val").chmod(0o755)
+    argv = (str(home / "sbin/condor_negotiator"), *arguments)
+    return ControlleeSpec("NEGOTIATOR", argv, (("CONDOR_CONFIG", str(home / "config")),))
+
+
+@pytest.mark.parametrize(
+    ("tool", "place"),
+    [
+        ("echo /a/accounts", "/a/accounts"),
+        ('[ "$3" = SPOOL ] && echo /spool', "/spool/Accountantnew.log"),
+        ("echo /a; exit 1", None),
+        ("echo Not defined", None),
+    ],
+)
+def test_where_the_negotiator_keeps_its_state(tmp_path: Path, tool: str, place: str | None) -> None:
+    """An old release knows only SPOOL. A tool that fails says nothing."""
+    found = state_place(negotiator(tmp_path, tool))
+    assert (found and str(found.path)) == place
+
+
+@pytest.mark.skipif(not shutil.which("condor_config_val"), reason="HTCondor is not installed")
+def test_with_the_real_condor_config_val(tmp_path: Path) -> None:
+    """It reads as the negotiator does: with its subsystem, its local name and its file."""
+    tool = f'exec {shutil.which("condor_config_val")} "$@"'
+    (tmp_path / "config").write_text("SPOOL = /a\nNEGOTIATOR.SPOOL = /b\nN2.SPOOL = /c\n")
+    (tmp_path / "other").write_text("SPOOL = /d\n")
+    cases = {"/b": (), "/c": ("-local-name", "N2"), "/d": ("-c", os.fspath(tmp_path / "other"))}
+    for spool, arguments in cases.items():
+        found = state_place(negotiator(tmp_path, tool, "-f", *arguments))
+        assert (found and found.path) == Path(spool, "Accountantnew.log")
