@@ -38,6 +38,7 @@ from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.peers import LocalMember, Peers, Seal, read_key
+from hadelect.replication.setup_watch import SetupDeps, SetupWatch
 from hadelect.replication.state_service import PeerView, StateService, StateSources, StateView
 from hadelect.replication.transfer import Downloads, RateLimit, TransferDeps, Uploads
 from hadelect.replication.version_store import Options, Store
@@ -242,7 +243,9 @@ class Daemon:
         self._reloads = Reloader(self, process.read)
         ours = local_member_of(prepared)
         self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
-        self.peers = Peers(ours, self.book, self)
+        self.setup = SetupWatch(self._setup_deps())
+        self.store.obstacle = self.setup.obstacle
+        self.peers = Peers(ours, self.book, self, self.setup)
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
@@ -262,6 +265,15 @@ class Daemon:
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
+
+    def _setup_deps(self) -> SetupDeps:
+        return SetupDeps(
+            config=lambda: self.config,
+            peers=lambda: self.driver.rules.peers,
+            leads=lambda: self.local.told.leads,
+            submit=self.driver.submit,
+            warn=self._warn,
+        )
 
     def _transfer_deps(self) -> TransferDeps:
         return TransferDeps(
@@ -318,6 +330,7 @@ class Daemon:
         """Listen on the ports and boot the policy. Raises PortError, StoreError."""
         prepared = self._prepared
         noted = self.note_file.read()
+        self.setup.start()
         ports.add_port(self._port_server, prepared.place, prepared.tls)
         ports.add_socket(self._socket_server, self.config.replication_socket, "HAD_STATE_DIR")
         self._serve_http()
@@ -337,7 +350,7 @@ class Daemon:
 
     async def run(self) -> int:
         """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
-        own = self.trigger.run(), self.catch_up_task.run(), self._pulse()
+        own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
         for part in (self.peers.run(), self.book.keep(), *own, ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
@@ -371,6 +384,7 @@ class Daemon:
             await in_a_thread(self._http.close)
         self.note_file.close()
         self.unsent.close()
+        self.setup.close()
         self._worker.close()
         self._upload_worker.close()
         self.log.close()
@@ -420,6 +434,7 @@ class Daemon:
             self.driver.rules = replace(old, members=members, seats=seats)
             self.alone = members == (old.me,)
             self.driver.submit(Reloaded())
+            self.setup.check_again()
 
     def _peers(self) -> Sequence[PeerView]:
         peers = self.peers
@@ -489,6 +504,7 @@ class Daemon:
         self.driver.rules = replace(rules_of(config), members=rules.members, seats=rules.seats)
         self.store.keep = self.spec.keep
         self.driver.submit(Reloaded())
+        self.setup.check_again()
         waiting = tuple(str(one) for one in outcome.differences if one.change is Change.RESTART)
         self.note(outcome.text, warning=bool(waiting))
         self.metrics.reload_failed.set(0)

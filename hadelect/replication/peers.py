@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import itertools
 import random
 import secrets
 from collections.abc import Callable
@@ -21,7 +22,8 @@ from hadelect.core.versions import Line
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
-from hadelect.replication.wire import NONCE, PROTOCOL, Envelope, Greeting
+from hadelect.replication.shared_files import Exchange
+from hadelect.replication.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import (
@@ -222,11 +224,26 @@ async def read_word(stream: Any) -> Envelope:
     return wire.open_word(await transport.read(stream))
 
 
-class PeerStream:
-    """Adverts both ways, after both greetings."""
+class SetupCheck(Protocol):
+    """Compares this member's set-up with that of its peers (setup_watch.py)."""
 
-    def __init__(self, stream: Any, sealer: MessageSealer, peer: Name, transcript: bytes) -> None:
+    accounts: tuple[Account, ...]  # Ours.
+
+    def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
+
+    async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
+        """`exchange` is None if the peer is an earlier release."""
+
+
+class PeerStream:
+    """After both greetings: the comparison of the files, then adverts both ways."""
+
+    def __init__(
+        self, stream: Any, sealer: MessageSealer, peer: Name, transcript: bytes, setup: SetupCheck
+    ) -> None:
         self._stream = stream
+        self._setup = setup
+        self._sent, self._received = itertools.count(1), itertools.count(1)
         self._sealer = sealer
         self._peer = peer
         self._transcript = transcript
@@ -264,34 +281,58 @@ class PeerStream:
                 raise outcome
         return "cancelled"
 
+    async def compare_files(self, greeting: Greeting) -> None:
+        """Call before `run`. Raises StreamEnded, ProtocolError."""
+
+        async def exchange(answer: bool) -> bool:
+            await self._write(wire.put_markers(answer=answer))
+            return wire.take_markers(await self._read())
+
+        try:
+            async with asyncio.timeout(SILENT_SECONDS):
+                asked = exchange if greeting.compares_files else None
+                await self._setup.compare_files(self._peer, self._transcript, asked)
+        except TimeoutError:
+            raise StreamEnded("the disk with STATE_FILE does not answer, here or there") from None
+
     async def _read_all(self, heard: Callable[[Advert], None]) -> None:
-        number = 1
         while True:
-            try:
-                async with asyncio.timeout(SILENT_SECONDS):
-                    opened = await read_word(self._stream)
-            except TimeoutError:
-                raise StreamEnded(f"nothing heard for {SILENT_SECONDS:g} s") from None
-            if opened.sender != self._peer:
-                raise ProtocolError(f"{opened.sender} speaks on the stream of {self._peer}")
-            if not self._sealer.sealed(opened, self._transcript, number):
-                raise ProtocolError(
-                    f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
-                    " before the first release: then install the same release on both"
-                )
-            number += 1
-            heard(wire.take_advert(opened.said))
+            said = await self._read()
+            if (accounts := wire.take_accounts(said)) is not None:
+                self._setup.heard_accounts(self._peer, accounts)
+            heard(wire.take_advert(said))
+
+    async def _read(self) -> bytes:
+        try:
+            async with asyncio.timeout(SILENT_SECONDS):
+                opened = await read_word(self._stream)
+        except TimeoutError:
+            raise StreamEnded(f"nothing heard for {SILENT_SECONDS:g} s") from None
+        if opened.sender != self._peer:
+            raise ProtocolError(f"{opened.sender} speaks on the stream of {self._peer}")
+        if not self._sealer.sealed(opened, self._transcript, next(self._received)):
+            raise ProtocolError(
+                f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
+                " before the first release: then install the same release on both"
+            )
+        return opened.said
 
     async def _write_all(self) -> None:
-        number = 1
+        told: tuple[Account, ...] | None = None
         while True:
             await self._wanted.wait()
             self._wanted.clear()
             advert, self._waiting = self._waiting, None
             assert advert is not None
-            data = self._sealer.word(wire.put_advert(advert), self._transcript, number)
-            number += 1
-            await transport.write(self._stream, data)
+            said = wire.put_advert(advert)
+            if told != self._setup.accounts:
+                told = self._setup.accounts
+                said += wire.put_accounts(told)
+            await self._write(said)
+
+    async def _write(self, said: bytes) -> None:
+        data = self._sealer.word(said, self._transcript, next(self._sent))
+        await transport.write(self._stream, data)
 
 
 # --- The streams to all peers: one per pair; the member of lower priority dials ---
@@ -348,7 +389,10 @@ def options() -> Options:
 
 
 class Peers:
-    def __init__(self, ours: LocalMember, book: AddressBook, listener: StreamListener) -> None:
+    def __init__(
+        self, ours: LocalMember, book: AddressBook, listener: StreamListener, setup: SetupCheck
+    ) -> None:
+        self._setup = setup
         self._local = ours
         self._sealer = MessageSealer(ours.pool, ours.me, ours.seal)
         self._book = book
@@ -552,8 +596,9 @@ class Peers:
 
     def _greeting(self) -> bytes:
         ours = self._local
+        nonce = secrets.token_bytes(NONCE)
         greeting = Greeting(
-            __version__, ours.members, ours.roots, ours.life, secrets.token_bytes(NONCE)
+            __version__, ours.members, ours.roots, ours.life, nonce, compares_files=True
         )
         return wire.put_greeting(greeting)
 
@@ -571,7 +616,15 @@ class Peers:
 
     async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
         """Run the stream to its end and return its duration in seconds."""
-        peer_stream = PeerStream(call, self._sealer, link.name, stream)
+        peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
+        try:
+            await peer_stream.compare_files(greeting)
+        except (StreamEnded, ProtocolError) as error:
+            if link.peer_stream is None:
+                self._report_down(link, str(error))
+            return 0.0
+        if self._closing or link.name not in self._local.members:  # That happened meanwhile.
+            return 0.0
         if link.peer_stream is not None:
             link.peer_stream.end("a newer stream of the same daemon")
         link.peer_stream, link.life = peer_stream, greeting.life

@@ -25,6 +25,7 @@ FORMATS = [
     ("`tree.json`", getattr(previous_run, "FORMAT", 1), ""),
     ("`replication/`", catalog.FORMAT, "catalog"),
     ("`replication.note`", json_files.FORMAT, "replication.note"),
+    ("`replication.shared`", json_files.FORMAT, "replication.shared"),
     ("`state.expected`", state_lock.FORMAT, "state.expected"),
     ("`replication/aside/*/why.json`", switch.ASIDE_FORMAT, ""),  # It is in the catalog's.
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),

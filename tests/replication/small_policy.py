@@ -23,6 +23,8 @@ class State:
     serial: int = 0
     failures: tuple[ev.Failed, ...] = ()
     no_stream: str = ""  # Why a peer is not connected, as last heard.
+    setup: tuple[ev.SharesFiles | ev.PeerUp, ...] = ()  # In the order of their arrival.
+    warned: tuple[ev.Warned, ...] = ()  # The last one of each topic.
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,7 @@ def step(rules: ReplicationRules, state: State, event: ev.Event, now: Millis) ->
         case ev.HadGone():
             state = replace(state, leads=NO_TERM)
         case ev.PeerUp():
+            state = replace(state, setup=(*state.setup, event))
             said = announced(rules, state)
         case ev.PeerDown():
             state = replace(state, no_stream=event.because)
@@ -74,9 +77,18 @@ def step(rules: ReplicationRules, state: State, event: ev.Event, now: Millis) ->
         case ev.AskRestore() | ev.Accept():
             said = (do.Answer(event.id, ok=False, text="not by this policy"),)
         case _:
-            pass
+            state = of_setup(state, event)
     more = work(rules, state)
     return Decision(more.state, said + more.effects)
+
+
+def of_setup(state: State, event: ev.Event) -> State:
+    if isinstance(event, ev.SharesFiles):
+        return replace(state, setup=(*state.setup, event))
+    if isinstance(event, ev.Warned):
+        others = [one for one in state.warned if one.topic != event.topic]
+        return replace(state, warned=(*others, event))
+    return state
 
 
 def announced(rules: ReplicationRules, state: State) -> tuple[do.Effect, ...]:

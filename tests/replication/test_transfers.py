@@ -328,7 +328,8 @@ async def test_messages_count_once_and_in_order(
     said: tuple[Any, ...], heard: list[int], why: str
 ) -> None:
     """The first message out of sequence ends the stream; earlier ones count."""
-    peer_stream = PeerStream(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS))
+    no_setup: Any = None  # These adverts have no accounts, and we send none.
+    peer_stream = PeerStream(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS), no_setup)
     took: list[int] = []
     ended = await peer_stream.run(lambda advert: took.append(advert.leads))
     assert took == heard

@@ -1,0 +1,22 @@
+"""`replication.shared` opens in every later release; what is newer is refused."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.vocabulary import Name
+from hadelect.replication.disk import NewerError
+from hadelect.replication.shared_files import SHARED_FILE, SharingMembers
+
+
+def test_the_sample_is_read_and_a_newer_file_is_refused(tmp_path: Path) -> None:
+    """A member that has left the pool does not count."""
+    shutil.copy(Path(__file__).with_name(f"{SHARED_FILE}-1"), tmp_path / SHARED_FILE)
+    members = SharingMembers(tmp_path, pytest.fail)
+    members.read()
+    assert members.among([Name("cm1:51450"), Name("cm2:51450")]) == ("cm1:51450",)
+    (tmp_path / SHARED_FILE).write_text('{"format": 2}')
+    with pytest.raises(NewerError):
+        members.read()
+    members.close()

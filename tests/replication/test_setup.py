@@ -1,0 +1,167 @@
+"""Set-ups that cannot work: the daemons warn of them, and touch no file that would be harmed."""
+
+import os
+import pwd
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.replication.events import PeerUp, SharesFiles
+from hadelect.core.versions import continued
+from hadelect.core.vocabulary import Name, Term
+from hadelect.replication.disk import StoreError
+from hadelect.replication.shared_files import SHARED_FILE
+from hadelect.replication.wire import Account
+from tests.mounting import bound
+from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running, until
+from tests.replication.machines import Member, fill, replicate, send
+
+
+def warnings(one: Running) -> str:
+    return "\n".join(text for warned in one.state.warned for text in warned.texts)
+
+
+def pair(home: Path) -> list[Config]:
+    members, daemons = addresses(2), addresses(2)
+    return [config(members, place, daemons, home) for place in range(2)]
+
+
+def with_root(found: Config, root: Path) -> Config:
+    assert found.replication is not None
+    root.mkdir(parents=True, exist_ok=True)
+    return replace(found, replication=replace(found.replication, roots=(root,)))
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs"), [("s", "s"), ("s", "link/s"), ("s", "s/a/b"), ("s/a", "s")]
+)
+async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: str) -> None:
+    """Both policies learn it before the peer is up, and the standby's store receives nothing."""
+    (tmp_path / "link").symlink_to(".")
+    first, second = map(with_root, pair(tmp_path), (tmp_path / ours, tmp_path / theirs))
+    async with running(first) as leader, running(second) as standby, Had(leader.daemon) as had:
+        (leader.root / "job").write_text("1")
+        await had.leads(7)
+        await until(lambda: standby.state.failures)
+        for one, other in ((leader, Name(second.me.name)), (standby, Name(first.me.name))):
+            assert one.state.setup[:2] == (SharesFiles((other,)), PeerUp(other))
+            assert f"has files that {other} uses, too" in warnings(one)
+        assert "give each member a directory of its own" in standby.state.failures[0].because
+        assert standby.store.held is None
+        assert not leader.daemon.setup.obstacle(replaces=True)
+
+
+async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None:
+    """The inner member sees nothing of the outer one's root but a directory below it."""
+    for directory in ("s/a", "mnt"):
+        (tmp_path / directory).mkdir(parents=True)
+    with bound(tmp_path / "s/a", tmp_path / "mnt"):
+        first, second = map(with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"))
+        async with running(first) as outer, running(second) as inner:
+            await until(lambda: joined(outer) and joined(inner))
+            assert "uses, too" in warnings(outer)
+            assert "uses, too" in warnings(inner)
+
+
+async def test_roots_side_by_side_are_not_shared(tmp_path: Path) -> None:
+    """No marker stays, and nothing is stored."""
+    async with pool(tmp_path) as both:
+        await until(lambda: not list(tmp_path.glob(".hadelect-*")))
+        assert [warnings(one) for one in both] == ["", ""]
+        assert not list(tmp_path.rglob(SHARED_FILE))
+
+
+async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
+    """The peer is down at our next start, and comes back with a directory of its own."""
+    first, apart = pair(tmp_path)
+    peer = Name(apart.me.name)
+    async with running(first) as one, running(with_root(apart, one.root)):
+        await until((first.state_dir / SHARED_FILE).exists)
+    one.store.close()
+    async with running(first) as one:
+        assert one.state.setup == (SharesFiles((peer,)),)
+        assert one.daemon.setup.obstacle(replaces=True)
+        await one.daemon.setup.compare_files(peer, b"", None)  # An earlier release proves nothing.
+        assert "uses, too" in warnings(one)
+        async with running(replace(apart, state_dir=tmp_path)):
+            await until(lambda: joined(one))
+            assert one.state.setup[1:3] == (SharesFiles(()), PeerUp(peer))
+            assert not warnings(one)
+
+
+async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
+    """The standby keeps its version and the mounted files. The warning goes with the mount."""
+    (tmp_path / "server").mkdir()
+    (tmp_path / "server/log").write_text("precious")
+    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+        (leader.root / "mnt").mkdir()
+        await had.leads(7)
+        await until(lambda: standby.store.held)
+        with bound(tmp_path / "server", standby.root / "mnt"):
+            (leader.root / "job").write_text("1")
+            await until(lambda: standby.state.failures)
+            assert f"{standby.root}/mnt is a mount point" in standby.state.failures[0].because
+            assert standby.content() == {"mnt/log": b"precious"}
+            standby.daemon.reload("alice")
+            await until(lambda: "is a mount point" in warnings(standby))
+        standby.daemon.reload("alice")
+        await until(lambda: not warnings(standby))
+
+
+async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path: Path) -> None:
+    """There a version would overwrite the mounted files."""
+    (tmp_path / "server").mkdir()
+    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+        (leader.root / "mnt").mkdir()
+        (leader.root / "job").write_text("1")
+        with bound(tmp_path / "server", leader.root / "mnt"):
+            await had.leads(7)
+            await until(lambda: standby.store.held)
+        with bound(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
+            (leader.root / "mnt/new").write_text("2")
+            (leader.root / "job").write_text("2")
+            await until(lambda: leader.state.failures)
+            assert "in the second copy" in leader.state.failures[0].because
+            assert not list((tmp_path / "server").iterdir())
+
+
+def test_an_obstacle_stops_all_that_replaces_the_live_files(tmp_path: Path) -> None:
+    """Also a version that was received before. A new leader can still mark its version."""
+    source, target = Member(tmp_path / "a"), Member(tmp_path / "b")
+    fill(source)
+    source.snap()
+    replicate(source, target)
+    store, held = target.store, target.store.held
+    assert held is not None
+    store.obstacle = lambda replaces: "a mount" if replaces else ""
+    assert not store.catch_up()
+    assert not target.spool.with_name(".spool.hadelect").exists()
+    with pytest.raises(StoreError, match="a mount"):
+        send(source, target)
+    with pytest.raises(StoreError, match="a mount"):
+        store.install(held)
+    with pytest.raises(StoreError, match="a mount"):
+        store.restore(held.version, lambda digest: continued(held, Term(99), digest, 1))
+    assert store.mark(lambda digest: continued(held, Term(99), digest, 1)).version.term == 99
+    source.store.close()
+    store.close()
+
+
+async def test_an_account_with_another_number(tmp_path: Path) -> None:
+    """Both numbers are named, until the peer has mended it. Unknown names are no fault."""
+    name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
+    async with pool(tmp_path) as (one, other), Had(other.daemon) as had:
+        setup = other.daemon.setup
+        await until(lambda: Account(name, uid, is_group=False) in setup.accounts)
+        setup.accounts = (Account(name, 61001, False), Account("nobody here", 5, False))
+        await had.leads(7)
+        await until(lambda: warnings(one))
+        peer = other.daemon.driver.rules.me
+        assert warnings(one).startswith(f"user {name} has uid {uid} on this member and 61001 on")
+        assert peer in warnings(one)
+        assert "nobody here" not in warnings(one)
+        setup.accounts = (Account(name, uid, False),)
+        (other.root / "job").write_text("1")
+        await until(lambda: not warnings(one))
