@@ -218,6 +218,6 @@ def has_content(path: str, left: list[int]) -> bool:
                     return True
     except (FileNotFoundError, NotADirectoryError):
         return False
-    except OSError:
+    except (OSError, RecursionError):
         return True
     return False
