@@ -1,5 +1,6 @@
 """The content of files, in blocks: hashing, packs for older versions, reading, caching."""
 
+import errno
 import os
 import stat
 import threading
@@ -15,13 +16,22 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, Catalog, Row, Rows
 from hadelect.replication.disk import GoneError
-from hadelect.replication.file_tree import RECENT_NS, Place, Root, Tree, recent, signature
-from hadelect.replication.file_watcher import EntryPath
+from hadelect.replication.file_tree import (
+    RECENT_NS,
+    EntryPath,
+    Place,
+    Root,
+    Tree,
+    recent,
+    signature,
+)
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
     RUN,
     SUM,
+    ZERO_BLOCK,
+    ZERO_DIGEST,
     BlockRef,
     Kind,
     blocks_of,
@@ -89,8 +99,15 @@ def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
         return
     waiting: list[Future[Piece]] = []
     known = replace(known, fresh=None)
+    data_at = 0
     try:
         for at in range(0, size, PIECE):
+            data_at = _next_data(fd, at) if data_at <= at else data_at
+            if at + PIECE <= min(data_at, size):
+                while waiting:
+                    yield waiting.pop(0).result()
+                yield _hole(known.seed)
+                continue
             length = min(PIECE, size - at)
             since = known.since(at // BLOCK)
             waiting.append(_readers.submit(_hash_piece, fd, at, length, known, since))
@@ -100,6 +117,19 @@ def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
             yield waiting.pop(0).result()
     finally:
         wait(waiting)  # A caller that stops early closes the file next.
+
+
+def _next_data(fd: int, at: int) -> int:
+    """Where the hole at this offset ends; `at` if there is none."""
+    try:
+        return os.lseek(fd, at, os.SEEK_DATA)
+    except OSError as error:
+        return os.fstat(fd).st_size if error.errno == errno.ENXIO else at
+
+
+def _hole(seed: int) -> Piece:
+    count = PIECE // BLOCK
+    return Piece(PIECE, ZERO_DIGEST * count, xxh3_128_digest(ZERO_BLOCK, seed) * count)
 
 
 @dataclass(frozen=True, slots=True)
@@ -389,6 +419,14 @@ class Reader:
         tree = self.roots[ref.root].live
         return self._files[1].read(tree, ref.path, ref.index * BLOCK, length_of(ref, size))
 
+    def may_read_live(self, row: Row) -> bool:
+        """False if the mode of the live file, or of a directory above it, forbids it."""
+        try:
+            os.close(self.roots[row.root].live.open(row.path, disk.READ))
+        except OSError as error:
+            return not isinstance(error, PermissionError)
+        return True
+
     def read_and_clone(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
         """Read blocks of the live file, unverified, and try to clone them into the file `into`.
 
@@ -554,6 +592,7 @@ class EarlyCopies:
             return None
         try:
             copy = self._copies[spot] = Copy(disk.create_nameless(root.parent))
+            disk.copy_label(source, copy.fd)
             if not disk.clone(source, copy.fd, 0, BLOCK):
                 return copy
         except OSError:  # The file system does not support it.

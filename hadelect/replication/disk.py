@@ -7,6 +7,7 @@ Law 2: no symbolic link is followed below a root's own directory. Nothing is ope
 """
 
 import asyncio
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -24,6 +25,8 @@ _RENAME_NOREPLACE = 1
 _RENAME_EXCHANGE = 2
 _CLONE_RANGE = 0x4020940D  # FICLONERANGE.
 _NO_CLONES = {errno.EOPNOTSUPP, errno.ENOTTY, errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EPERM}
+_NOT_OUR_OWNER = {errno.EPERM, errno.EINVAL}  # EINVAL: our user namespace has no such id.
+_LABEL = "security.selinux"
 _PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE.
 ZEROS = bytes(1 << 20)  # As long as the longest write.
 _WRITE_OUT = 2  # SYNC_FILE_RANGE_WRITE: begin to write, do not wait.
@@ -151,7 +154,9 @@ def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
     if (found.st_uid, found.st_gid) != (uid, gid):
         try:
             os.fchown(fd, uid, gid)
-        except PermissionError:
+        except OSError as error:
+            if error.errno not in _NOT_OUR_OWNER:
+                raise
             mode &= 0o1777
         found = os.fstat(fd)  # chown clears setuid.
     if stat.S_IMODE(found.st_mode) != mode:
@@ -165,8 +170,29 @@ def set_link_owner(directory: int, name: bytes, uid: int, gid: int) -> None:
         return
     try:
         os.chown(name, uid, gid, dir_fd=directory, follow_symlinks=False)
-    except PermissionError:
-        return
+    except OSError as error:
+        if error.errno not in _NOT_OUR_OWNER:
+            raise
+
+
+def unlock(directory: int, name: bytes, bits: int) -> None:
+    """Add these permission bits to a file or directory of a shadow, if we are its owner."""
+    step("chmod")
+    fd = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
+    try:
+        mode = os.fstat(fd).st_mode
+        if not stat.S_ISLNK(mode):
+            with contextlib.suppress(PermissionError):  # The caller's next step reports it.
+                Path(f"/proc/self/fd/{fd}").chmod(stat.S_IMODE(mode) | bits)
+    finally:
+        os.close(fd)
+
+
+def copy_label(source: int | bytes, target: int) -> None:
+    """Give `target` the SELinux label of an open file or a path, if it has one and we may."""
+    with contextlib.suppress(OSError):
+        label = os.getxattr(source, _LABEL, follow_symlinks=isinstance(source, int))
+        os.setxattr(target, _LABEL, label)
 
 
 def set_time(fd: int, mtime_ns: int) -> None:
@@ -204,26 +230,59 @@ def remove_tree(directory: int, name: bytes) -> None:
     if not stat.S_ISDIR(found.st_mode):
         unlink(directory, name)
         return
-    fd = open_own_directory(directory, name)
+    _empty_directory(directory, name)
+    remove_directory(directory, name)
+
+
+def _empty_directory(directory: int, name: bytes) -> None:
+    """Uses no recursion and two descriptors, because a tree may be of any depth."""
+    fd = _open_to_empty(directory, name)
+    above: list[tuple[os.stat_result, list[bytes]]] = []  # With the subdirectories that are left.
     try:
-        for child in os.listdir(fd):  # noqa: PTH208 - of a descriptor
-            remove_tree(fd, os.fsencode(child))
+        left = _unlink_files(fd)
+        while left or above:
+            if left:
+                above.append((os.fstat(fd), left))
+                fd = _instead_of(fd, _open_to_empty(fd, left[-1]))
+                left = _unlink_files(fd)
+                continue
+            parent, left = above.pop()
+            fd = _instead_of(fd, open_directory(fd, b".."))
+            if not os.path.samestat(parent, os.fstat(fd)):
+                raise OSError(errno.ESTALE, "a directory was moved while it was being removed")
+            remove_directory(fd, left.pop())
     finally:
         os.close(fd)
-    remove_directory(directory, name)
+
+
+def _instead_of(old: int, new: int) -> int:
+    os.close(old)
+    return new
+
+
+def _open_to_empty(directory: int, name: bytes) -> int:
+    if not may(directory, name, os.R_OK | os.W_OK | os.X_OK):
+        unlock(directory, name, stat.S_IRWXU)
+    return open_directory(directory, name)
+
+
+def _unlink_files(directory: int) -> list[bytes]:
+    """Remove all entries but the directories, and return their names."""
+    with os.scandir(directory) as entries:
+        found = [(os.fsencode(one.name), one.is_dir(follow_symlinks=False)) for one in entries]
+    for name, is_directory in found:
+        if not is_directory:
+            unlink(directory, name)
+    return [name for name, is_directory in found if is_directory]
+
+
+def may(directory: int, name: bytes, wanted: int) -> bool:
+    """Whether this process has the access `wanted` (os.R_OK and so on) to an entry."""
+    return os.access(name, wanted, dir_fd=directory, effective_ids=True)
 
 
 def open_directory(directory: int, name: bytes) -> int:
     return os.open(name, DIRECTORY, dir_fd=directory)
-
-
-def open_own_directory(directory: int, name: bytes) -> int:
-    """Open a directory of a shadow, even if its mode forbids that."""
-    try:
-        return open_directory(directory, name)
-    except PermissionError:
-        os.chmod(name, 0o700, dir_fd=directory)
-        return open_directory(directory, name)
 
 
 # --- The disk thread: one piece of work after the other ---
@@ -315,10 +374,20 @@ REMEDIES = {
 }
 
 
+def printable(path: str | bytes | Path) -> str:
+    """A path for a message: one line of valid UTF-8, whatever bytes its names have."""
+    text = os.fsencode(path).decode(errors="backslashreplace")
+    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+
+
 def store_error(what: str | Path, error: OSError) -> StoreError:
-    """Turn an OSError into a StoreError that names the remedy."""
+    """Turn an OSError into a StoreError with the remedy. It names the error's path, or `what`."""
     remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
-    return StoreError(f"{what}: {error.strerror or error}; {remedy}")
+    has_path = isinstance(error.filename, str | bytes | Path)
+    path = printable(error.filename) if has_path else ""
+    if not path.startswith("/"):
+        path = f"{printable(what)}: {path}" if path else printable(what)
+    return StoreError(f"{path}: {error.strerror or error}; {remedy}")
 
 
 @contextmanager
@@ -327,6 +396,6 @@ def store_errors(what: object) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise store_error(str(error.filename or what), error) from error
+        raise store_error(str(what), error) from error
     except sqlite3.Error as error:
         raise StoreError(f"the catalog: {error}; see that there is room") from error

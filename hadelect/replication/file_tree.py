@@ -5,6 +5,7 @@ import stat
 import struct
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from hadelect.core.frozen import dataclass
@@ -18,10 +19,13 @@ from hadelect.replication.manifest import MAX_NAME, MAX_PATH, Kind
 # The kernel stamps files with a clock that may tick every 10 ms: a file that was changed this
 # recently may change again without getting another time.
 RECENT_NS = 20_000_000
+# A change time that is farther in the future is from before the clock was set back.
+AHEAD_NS = 2_000_000_000
 
 _GROUP = 4  # ACL_GROUP_OBJ
 
-_pack = struct.Struct("<qqqQIII").pack
+_pack = struct.Struct("<qQQQIII").pack
+_64_BITS = (1 << 64) - 1  # File systems store times that need more.
 
 
 def kind_of(found: os.stat_result) -> Kind | None:
@@ -42,7 +46,8 @@ def signature(found: os.stat_result) -> bytes:
     mode, uid, gid = found.st_mode, found.st_uid, found.st_gid
     if stat.S_ISDIR(mode):
         return _pack(0, 0, 0, 0, mode, uid, gid)
-    return _pack(found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino, mode, uid, gid)
+    mtime, ctime = found.st_mtime_ns & _64_BITS, found.st_ctime_ns & _64_BITS
+    return _pack(found.st_size, mtime, ctime, found.st_ino, mode, uid, gid)
 
 
 def mode_of(found: os.stat_result, at: int | str) -> int:
@@ -65,12 +70,15 @@ def recent(found: os.stat_result) -> bool:
     """Whether the file changed so recently that its signature cannot be trusted yet."""
     if stat.S_ISDIR(found.st_mode):
         return False
-    return found.st_ctime_ns > time.time_ns() - RECENT_NS
+    return -AHEAD_NS < time.time_ns() - found.st_ctime_ns < RECENT_NS
 
 
 # --- One tree of files: the live one of a root, or its shadow ---
 #
 # Paths are opened name by name; no symbolic link is followed.
+
+EntryPath = tuple[int, bytes]  # Index of a root, and a path below it.
+MAX_OPEN = 16  # Directories that one tree keeps open.
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,21 +95,41 @@ class Tree:
     Keeps the directories of the last path open: neighbours are found without walking again.
     """
 
-    def __init__(self, directory: int, name: bytes, *, ours: bool = False) -> None:
-        """`ours`: a shadow."""
-        self._open = disk.open_own_directory if ours else disk.open_directory
-        self.top = Place(directory, name)
+    def __init__(self, directory: int, location: Path, *, ours: bool = False) -> None:
+        """`directory`: the open parent of `location`. `ours`: a shadow."""
+        self.top = Place(directory, os.fsencode(location.name))
+        # Directories of a shadow whose mode locked us out. Shadow.finish() sets it again.
+        self.unlocked: set[bytes] = set()
+        self._location = os.fsencode(location)
+        self._ours = ours
         self._names: list[bytes] = []  # The top's own name, then its descendants'.
-        self._fds: list[int] = []
+        self._fds: list[int] = []  # Of the last of these names.
         self._path: bytes | None = None  # The path of the last open directory.
 
     def forget(self) -> None:
         """Close cached descriptors: directories may have been renamed."""
-        for fd in self._fds:
-            os.close(fd)
-        self._fds.clear()
-        self._names.clear()
+        self._keep(0)
+
+    def _keep(self, count: int) -> None:
+        """Go up to the first `count` names; to none, if that directory is not open any more."""
         self._path = None
+        while self._fds and len(self._names) > count:
+            os.close(self._fds.pop())
+            self._names.pop()
+        if not self._fds:
+            self._names.clear()
+
+    def full_path(self, path: bytes) -> bytes:
+        return joined(self._location, path) if path else self._location
+
+    @contextmanager
+    def naming(self, path: bytes) -> Iterator[None]:
+        """Put the full path of this entry into an OSError."""
+        try:
+            yield
+        except OSError as error:
+            error.filename = self.full_path(path)
+            raise
 
     def place(self, path: bytes) -> Place:
         """The parent directory and the name of a path. Raises OSError: a part is no directory."""
@@ -110,24 +138,56 @@ class Tree:
         parent, _, name = path.rpartition(b"/")
         return Place(self.directory(parent), name)
 
+    def place_to_change(self, path: bytes) -> Place:
+        """As place(), to make or remove that name in a shadow: even in a read-only directory."""
+        place = self.place(path)
+        if path and not disk.may(place.directory, b".", os.W_OK):
+            self.unlocked.add(parent_of(path))
+            disk.unlock(place.directory, b".", stat.S_IRWXU)
+        return place
+
     def directory(self, path: bytes) -> int:
         """The open directory of this path; closed by the tree."""
         if path == self._path:
             return self._fds[-1]
-        self._path = None
         names = [self.top.name, *(path.split(b"/") if path else ())]
-        same = 0
-        while same < min(len(names), len(self._names)) and names[same] == self._names[same]:
-            same += 1
-        for fd in self._fds[same:]:
-            os.close(fd)
-        del self._fds[same:], self._names[same:]
-        for name in names[same:]:
-            above = self._fds[-1] if self._fds else self.top.directory
-            self._fds.append(self._open(above, name))
-            self._names.append(name)
+        same = min(len(names), len(self._names))
+        while names[:same] != self._names[:same]:
+            same -= 1
+        self._keep(same)
+        for name in names[len(self._names) :]:
+            self._enter(name)
         self._path = path
         return self._fds[-1]
+
+    def _enter(self, name: bytes) -> None:
+        above = self._fds[-1] if self._fds else self.top.directory
+        if self._ours and _is_locked_directory(above, name):
+            self.unlocked.add(b"/".join([*self._names, name][1:]))
+            disk.unlock(above, name, stat.S_IRWXU)
+        self._fds.append(disk.open_directory(above, name))
+        self._names.append(name)
+        if len(self._fds) > MAX_OPEN:
+            os.close(self._fds.pop(0))
+
+    def names(self, path: bytes) -> list[bytes]:
+        """The names in a directory, in order; none if it is no directory."""
+        try:
+            return sorted(map(os.fsencode, os.listdir(self.directory(path))))  # noqa: PTH208 - of a descriptor
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+
+    def walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
+        """All entries, each directory before its content. Uses no recursion. Raises OSError."""
+        waiting = [b""]
+        while waiting:
+            path = waiting.pop()
+            with self.naming(path):
+                found = self.stat(path)
+                if found is not None and stat.S_ISDIR(found.st_mode):
+                    waiting += [joined(path, name) for name in self.names(path)]
+            if found is not None:
+                yield path, found
 
     def stat(self, path: bytes) -> os.stat_result | None:
         """lstat() of an entry; None if it does not exist."""
@@ -149,10 +209,24 @@ class Tree:
         return os.open(place.name, flags, dir_fd=place.directory)
 
     def remove(self, path: bytes) -> None:
-        place = self.place(path)
-        disk.remove_tree(place.directory, place.name)
-        if len(self._names) > len(path.split(b"/")):
+        place = self.place_to_change(path)
+        if not path:
             self.forget()
+        disk.remove_tree(place.directory, place.name)
+
+
+def _is_locked_directory(directory: int, name: bytes) -> bool:
+    if disk.may(directory, name, os.R_OK | os.X_OK):
+        return False
+    return stat.S_ISDIR(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode)
+
+
+def joined(directory: bytes, name: bytes) -> bytes:
+    return b"%b/%b" % (directory, name) if directory else name
+
+
+def parent_of(path: bytes) -> bytes:
+    return path.rpartition(b"/")[0]
 
 
 class Root:
@@ -162,9 +236,8 @@ class Root:
         """Raises OSError: the directory above it cannot be opened."""
         self.path = path
         self.parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        name = os.fsencode(path.name)
-        self.live = Tree(self.parent, name)
-        self.shadow = Tree(self.parent, b".%b.hadelect" % name, ours=True)
+        self.live = Tree(self.parent, path)
+        self.shadow = Tree(self.parent, path.with_name(f".{path.name}.hadelect"), ours=True)
 
     def close(self) -> None:
         self.forget()
@@ -184,7 +257,10 @@ class Root:
 
 # --- Scan: where a tree differs from the rows of a version, by one stat() of each entry ---
 #
-# Names are listed and compared directory by directory; memory is bounded by the names of one.
+# Names are listed and compared directory by directory; memory holds the names of one directory,
+# and the rows of the directories that are still to be entered.
+
+NOT_PERMITTED = "the replication daemon may not read it; change its mode or owner"
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,79 +293,107 @@ class Scan:
         self.exact = exact
         self._notified = notified
         self.skipped: list[bytes] = []  # Paths that are neither files, directories nor links.
+        # Paths that cannot be compared, and why. Nothing is found at or below them.
+        self.unreadable: dict[bytes, str] = {}
 
     def everything(self) -> Iterator[Found]:
-        yield from self._entry(b"")
+        return self._scan(b"", deep=True)
 
     def at(self, path: bytes) -> Iterator[Found]:
-        """Compare one entry; for a directory also its children, and new subtrees completely."""
-        found, row = self.view.tree.stat(path), self._row(path)
-        if found is not None and row is not None and kind_of(found) is Kind.DIRECTORY:
-            yield from self._compared(path, found, row)
-            yield from self._names(path, deep=False)
-        else:
-            yield from self._entry(path)
+        """Compare one entry; for a directory also its children.
 
-    def _row(self, path: bytes) -> Row | None:
-        return self.view.rows.at(self.view.number, self.view.root, path)
+        Where a directory has come or gone, or has taken the place of a file, all below it too.
+        """
+        return self._scan(path, deep=False)
 
-    def _entry(self, top: bytes) -> Iterator[Found]:
-        found = self.view.tree.stat(top)
-        row = self._row(top)
-        yield from self._compared(top, found, row)
-        was = row is not None and row.kind == Kind.DIRECTORY
-        if was or (found is not None and kind_of(found) is Kind.DIRECTORY):
-            yield from self._names(top, deep=True)
-
-    def _names(self, top: bytes, *, deep: bool) -> Iterator[Found]:
-        waiting = [top]
+    def _scan(self, top: bytes, *, deep: bool) -> Iterator[Found]:
+        view = self.view
+        first = self._found(top, view.rows.at(view.number, view.root, top))
+        waiting = [(first, deep)] if first is not None else []
         while waiting:
-            for path, found, row in self._directory(waiting.pop()):
-                kind = kind_of(found) if found is not None else None
-                was = row.kind if row is not None else None
-                if Kind.DIRECTORY in (kind, was) and (deep or None in (kind, was)):
-                    waiting.append(path)
-                yield from self._compared(path, found, row)
+            entry, deep = waiting.pop()
+            try:
+                names = view.tree.names(entry.path) if _is_directory(entry.stat) else []
+            except OSError as error:
+                self._cannot_read(entry.path, error)
+                continue
+            if self._differs(entry):
+                yield entry
+            deep = deep or _is_directory(entry.stat) != _was_directory(entry.row)
+            for child in self._children(entry, names):
+                if self._must_enter(child, deep=deep):
+                    waiting.append((child, deep))
+                elif self._differs(child):
+                    yield child
 
-    def _directory(self, path: bytes) -> Iterator[tuple[bytes, os.stat_result | None, Row | None]]:
-        """All names, on disk or in the rows, in order."""
-        rows = self.view.rows.below(self.view.number, self.view.root, path)
+    def _must_enter(self, entry: Found, *, deep: bool) -> bool:
+        now, before = _is_directory(entry.stat), _was_directory(entry.row)
+        return now != before or (now and (deep or self._differs(entry)))
+
+    def _children(self, entry: Found, names: list[bytes]) -> Iterator[Found]:
+        if not names and not _was_directory(entry.row):
+            return
+        for path, is_listed, row in self._merged(entry.path, names):
+            child = self._found(path, row) if is_listed else Found(entry.root, path, None, row)
+            if child is not None:
+                yield child
+
+    def _merged(
+        self, directory: bytes, names: list[bytes]
+    ) -> Iterator[tuple[bytes, bool, Row | None]]:
+        """The paths on disk or in the rows, in order; whether each is on disk; its row."""
+        rows = self.view.rows.below(self.view.number, self.view.root, directory)
         row = next(rows, None)
-        prefix = path + b"/" if path else b""
-        for name in self._listed(path):
-            full = prefix + name
-            while row is not None and row.path < full:
-                yield row.path, None, row
+        for name in names:
+            path = joined(directory, name)
+            while row is not None and row.path < path:
+                yield row.path, False, row
                 row = next(rows, None)
-            mine = row if row is not None and row.path == full else None
+            mine = row if row is not None and row.path == path else None
             if mine is not None:
                 row = next(rows, None)
-            yield full, self.view.tree.stat(full), mine
+            yield path, True, mine
         while row is not None:
-            yield row.path, None, row
+            yield row.path, False, row
             row = next(rows, None)
 
-    def _listed(self, path: bytes) -> list[bytes]:
+    def _found(self, path: bytes, row: Row | None) -> Found | None:
+        """None: we may not look. An entry that a version cannot hold is found as missing."""
         try:
-            fd = self.view.tree.directory(path)
-        except (FileNotFoundError, NotADirectoryError):
-            return []
-        return sorted(map(os.fsencode, os.listdir(fd)))  # noqa: PTH208 - of a descriptor
-
-    def _compared(
-        self, path: bytes, found: os.stat_result | None, row: Row | None
-    ) -> Iterator[Found]:
-        if found is not None and (kind_of(found) is None or _too_long(path)):
+            found = self.view.tree.stat(path)
+        except OSError as error:
+            self._cannot_read(path, error)
+            return None
+        if found is not None and kind_of(found) is None:
             self.skipped.append(path)
             found = None
-        if found is None:
-            if row is not None:
-                yield Found(self.view.root, path, None, row)
-            return
+        if found is not None and too_long(path):
+            self.unreadable[path] = f"its path has more than {MAX_PATH} bytes; shorten it"
+            found = None
+        return Found(self.view.root, path, found, row)
+
+    def _cannot_read(self, path: bytes, error: OSError) -> None:
+        """Note an entry that we may not read; raise any other error."""
+        if not isinstance(error, PermissionError):
+            error.filename = self.view.tree.full_path(path)
+            raise error
+        self.unreadable[path] = NOT_PERMITTED
+
+    def _differs(self, entry: Found) -> bool:
+        path, found, row = entry.path, entry.stat, entry.row
+        if found is None or row is None:
+            return found is not None or row is not None
         exact = (self.exact or path in self._notified) and kind_of(found) is Kind.FILE
-        if row is None or exact or row.sign(self.view.side) != signature(found):
-            yield Found(self.view.root, path, found, row)
+        return exact or row.sign(self.view.side) != signature(found)
 
 
-def _too_long(path: bytes) -> bool:
+def _is_directory(found: os.stat_result | None) -> bool:
+    return found is not None and stat.S_ISDIR(found.st_mode)
+
+
+def _was_directory(row: Row | None) -> bool:
+    return row is not None and row.kind == Kind.DIRECTORY
+
+
+def too_long(path: bytes) -> bool:
     return len(path) > MAX_PATH or len(path.rpartition(b"/")[2]) > MAX_NAME

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from pathlib import Path
 
 from hadelect.core.replication.events import Changed
-from hadelect.replication.file_tree import Root
+from hadelect.replication.file_tree import EntryPath, Root, joined, too_long
 
 # --- Which paths were written since the last poll ---
 #
@@ -25,7 +25,6 @@ from hadelect.replication.file_tree import Root
 # Law 2: a directory is watched before it is listed.
 # Law 3: if the paths are not known, the result is EVERYWHERE.
 
-EntryPath = tuple[int, bytes]  # Index of a root, and a path below it.
 EVERYWHERE: None = None
 FULL_SCAN_SECONDS = 300.0  # As REPLICATION_INTERVAL's default.
 FEW = 1000  # Up to so many entries are always scanned, which covers mmap and hard links.
@@ -55,6 +54,7 @@ class WrittenPaths:
         self._fd = -1
         self._places: dict[int, EntryPath] = {}  # By watch: a directory in a root.
         self._above: dict[int, dict[bytes, int]] = {}  # By watch of a parent: its roots by name.
+        self._locked: set[EntryPath] = set()  # Directories that we may not read, so far.
         self._since_version: set[EntryPath] | None = EVERYWHERE
 
     def close(self) -> None:
@@ -62,7 +62,7 @@ class WrittenPaths:
         if self._fd >= 0:
             os.close(self._fd)
         self._fd, self._since_version = -1, EVERYWHERE
-        self._places, self._above = {}, {}
+        self._places, self._above, self._locked = {}, {}, set()
 
     def since_version(self) -> set[EntryPath] | None:
         """The paths written since the last reset(). The next poll() does not repeat them."""
@@ -120,6 +120,9 @@ class WrittenPaths:
                 waiting += _directories(directory, path)
             except (FileNotFoundError, NotADirectoryError):  # An event reports that.
                 continue
+            except PermissionError:
+                self._locked.add((root, path))
+                continue
             found.add((root, path))
         return found
 
@@ -138,7 +141,8 @@ class WrittenPaths:
             found.add(spot)
             if mask & _DIRECTORY and mask & (_CREATE | _MOVED_TO):
                 found |= self._watch_all(spot)
-        return found
+        locked, self._locked = self._locked, set()
+        return found.union(*map(self._watch_all, locked))
 
     def _entry_path(self, watch: int, name: bytes) -> EntryPath | None:
         """None for a foreign file, and for a directory itself: its parent reports that too."""
@@ -148,7 +152,7 @@ class WrittenPaths:
         if watch not in self._places or not name:
             return None
         root, path = self._places[watch]
-        return root, b"%b/%b" % (path, name) if path else name
+        return root, joined(path, name)
 
 
 class TouchedShadowPaths:
@@ -192,12 +196,10 @@ class TouchedShadowPaths:
             written.reset(())
 
 
-def _directories(directory: int, path: bytes) -> Iterator[bytes]:
-    with os.scandir(directory) as names:
-        for entry in names:
-            if entry.is_dir(follow_symlinks=False):
-                name = os.fsencode(entry.name)
-                yield b"%b/%b" % (path, name) if path else name
+def _directories(directory: int, path: bytes) -> list[bytes]:
+    with os.scandir(directory) as entries:
+        names = [os.fsencode(one.name) for one in entries if one.is_dir(follow_symlinks=False)]
+    return [below for name in names if not too_long(below := joined(path, name))]
 
 
 def _events_of(inotify: int) -> Iterator[tuple[int, int, bytes]]:

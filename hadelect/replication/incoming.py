@@ -14,10 +14,13 @@ from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
 from hadelect.replication.disk import StoreError, store_error
-from hadelect.replication.file_watcher import EVERYWHERE, EntryPath, is_small
+from hadelect.replication.file_tree import EntryPath
+from hadelect.replication.file_watcher import EVERYWHERE, is_small
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
+    ZERO_BLOCK,
+    ZERO_DIGEST,
     BlockRef,
     EntryChange,
     Kind,
@@ -33,8 +36,6 @@ from hadelect.replication.store_parts import StoreParts
 
 # --- Blocks of the new version that the live files have already ---
 
-ZEROS = bytes(BLOCK)  # The blocks of holes.
-NO_CONTENT = digest_of(ZEROS)
 LARGE = 1 << 20  # Bytes: to look for smaller files costs more than to fetch them.
 
 FILTER_SLOTS = (
@@ -62,8 +63,8 @@ class LocalBlocks:
         self._parts.catalog.db.execute("DROP TABLE IF EXISTS temp.local")
 
     def find(self, row: Row, index: int, digest: bytes) -> bytes | None:
-        if digest == NO_CONTENT:
-            return ZEROS
+        if digest == ZERO_DIGEST:
+            return ZERO_BLOCK
         if self._number == NOTHING:
             return None
         if self._of != (row.root, row.path):
@@ -336,7 +337,8 @@ class IncomingVersion:
                 disk.start_writeback(fd)
                 self._unwritten = 0
         except OSError as error:
-            raise store_error(self._parts.roots[ref.root].path, error) from error
+            error.filename = self._parts.roots[ref.root].shadow.full_path(ref.path)
+            raise store_error("the shadow of STATE_FILE", error) from error
         query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
         self._db.execute(query, (ref.root, ref.path, ref.index))
         self.bytes_missing -= length

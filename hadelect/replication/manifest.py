@@ -25,6 +25,7 @@ MAX_PATH = 4096 - 256  # Bytes: the system's limit, less room for the path of th
 MAX_NAME = 255
 MAX_TARGET = 4095
 MAX_SIZE = 1 << 47  # 128 TiB
+MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # The years 1677 and 2262.
 MAX_ID = (1 << 32) - 2  # Of a uid or gid. The next value means "unchanged" to chown.
 
 
@@ -80,6 +81,11 @@ def blocks_of(size: int) -> int:
     return -(-size // BLOCK)
 
 
+def nearest_time(mtime_ns: int) -> int:
+    """The nearest time that a version can hold."""
+    return max(MIN_TIME_NS, min(mtime_ns, MAX_TIME_NS))
+
+
 def length_of(ref: BlockRef, size: int) -> int:
     """Bytes of the blocks of `ref` in a file of `size` bytes."""
     return min(size, (ref.index + ref.count) * BLOCK) - ref.index * BLOCK
@@ -87,6 +93,10 @@ def length_of(ref: BlockRef, size: int) -> int:
 
 def digest_of(block: bytes | memoryview) -> bytes:
     return blake3(block).digest()
+
+
+ZERO_BLOCK = bytes(BLOCK)  # What a hole reads as.
+ZERO_DIGEST = digest_of(ZERO_BLOCK)
 
 
 def digests_of(data: bytes | memoryview) -> bytes:
@@ -141,7 +151,7 @@ def _entry_error(change: EntryChange, roots: int) -> str:
         return f"mode {change.mode:o}"
     if not (0 <= change.uid <= MAX_ID and 0 <= change.gid <= MAX_ID):
         return f"owner {change.uid}:{change.gid}"
-    if not -(1 << 63) <= change.mtime_ns < 1 << 63:
+    if not MIN_TIME_NS <= change.mtime_ns <= MAX_TIME_NS:
         return "its modification time is out of range"
     return _blocks_error(change)
 

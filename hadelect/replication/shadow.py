@@ -6,6 +6,7 @@ Law 2: the catalog is trusted only for a file whose signature is unchanged. Any 
 """
 
 import contextlib
+import errno
 import heapq
 import os
 import stat
@@ -15,12 +16,22 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
-from hadelect.replication.file_tree import Root, Scan, View, signature
-from hadelect.replication.file_watcher import EVERYWHERE, EntryPath
-from hadelect.replication.manifest import BLOCK, DIGEST, RUN, Kind, blocks_of, digest_of, digests_of
+from hadelect.replication.file_tree import EntryPath, Root, Scan, View, parent_of, signature
+from hadelect.replication.file_watcher import EVERYWHERE
+from hadelect.replication.manifest import (
+    BLOCK,
+    DIGEST,
+    RUN,
+    ZERO_DIGEST,
+    Kind,
+    blocks_of,
+    digest_of,
+    digests_of,
+)
 
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 FEW = 64  # So many files are synced one by one; more: the whole file system at once.
+_READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
 # The source of blocks for a patch. Takes a file's row, the first block, the wanted digests and the
 # open shadow file (to clone into). Yields (first block, data) for the blocks that it has.
@@ -40,6 +51,7 @@ class Shadow:
         self.side = 1 - catalog.live
         self.have = catalog.version_of(self.side)
         self.trees = [root.shadow for root in roots]
+        self._live = [root.live for root in roots]
         self.growth = [0] * len(roots)  # By root: the bytes that patch() needs on its disk.
         self.parents = [root.parent for root in roots]
         self._intact = array("q")  # Doubtful rows that proved intact, in the order of wanted().
@@ -52,7 +64,7 @@ class Shadow:
             paths = [path for index, path in sorted(spots or ()) if index == root]
             looks = [scan.everything()] if spots is EVERYWHERE else map(scan.at, paths)
             self.doubt((root, found.path) for look in looks for found in look)
-            self.doubt((root, path) for path in scan.skipped)
+            self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
     def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:
         query = "INSERT OR IGNORE INTO doubtful VALUES (?, ?)"
@@ -112,13 +124,15 @@ class Shadow:
         if old is None or old.kind != Kind.FILE:
             return
         tree = self.trees[old.root]
+        packed = b""  # Saves a query for each block of a hole.
         for start, had in self.rows.digests(old.file, self.have):
             now = b""
             if new is not None and new.kind == Kind.FILE:
                 now = self.rows.chunk(new.file, self.number, start // CHUNK)
             for first, _ in runs(had, now, 1):
                 digest = had[first * DIGEST : (first + 1) * DIGEST]
-                if packs.has(digest, self.have):
+                if digest == packed or packs.has(digest, self.have):
+                    packed = digest
                     continue
                 data = file.read(tree, old.path, (start + first) * BLOCK, BLOCK)
                 data = data[: min(BLOCK, old.size - (start + first) * BLOCK)]
@@ -137,22 +151,23 @@ class Shadow:
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
         """As patch(), but yields after each piece of at most 1 MiB."""
         for root, path, _ in self.unwanted():
-            try:
-                self.trees[root].remove(path)
-            except (FileNotFoundError, NotADirectoryError):
-                continue
+            tree = self.trees[root]
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError), tree.naming(path):
+                tree.remove(path)
             yield
         for row in self.wanted():
-            match Kind(row.kind):
-                case Kind.DIRECTORY:
-                    self._directory(row)
-                case Kind.SYMLINK:
-                    self._link(row)
-                case _ if copies is None or not copies.put(
-                    row, self.trees[row.root].place(row.path)
-                ):
-                    yield from self._file(row, fill)
+            with self.trees[row.root].naming(row.path):
+                yield from self._make(row, fill, copies)
             yield
+
+    def _make(self, row: Row, fill: Fill, copies: EarlyCopies | None) -> Iterator[None]:
+        match Kind(row.kind):
+            case Kind.DIRECTORY:
+                self._directory(row)
+            case Kind.SYMLINK:
+                self._link(row)
+            case _ if copies is None or not copies.put(row, self.trees[row.root].place(row.path)):
+                yield from self._file(row, fill)
 
     def _directory(self, row: Row) -> None:
         tree = self.trees[row.root]
@@ -162,6 +177,12 @@ class Shadow:
         tree.remove(row.path)
         place = tree.place(row.path)
         disk.make_directory(place.directory, place.name)
+        if not row.path:
+            self._label(row.root, tree.directory(b""))
+
+    def _label(self, root: int, fd: int) -> None:
+        """Give a new shadow the SELinux label of the live root. Its entries inherit it."""
+        disk.copy_label(self._live[root].full_path(b""), fd)
 
     def _link(self, row: Row) -> None:
         tree = self.trees[row.root]
@@ -185,6 +206,9 @@ class Shadow:
                 for first, count in runs(digests, have, RUN):
                     is_same = False
                     wanted = digests[first * DIGEST : (first + count) * DIGEST]
+                    if _make_hole(fd, start + first, wanted, found.st_size):
+                        yield
+                        continue
                     for index, data in fill(row, start + first, wanted, fd):
                         disk.fill(fd, data, index * BLOCK)
                         unwritten += len(data)
@@ -204,18 +228,29 @@ class Shadow:
         tree = self.trees[row.root]
         found = tree.stat(row.path)
         if found is None or not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
-            if found is not None:
-                tree.remove(row.path)
-            place = tree.place(row.path)
-            return disk.create(place.directory, place.name), None
+            return self._create(row, exists=found is not None), None
         old = self.rows.at(self.have, row.root, row.path)
         known = old is not None and old.sign(self.side) == signature(found)
+        place = tree.place(row.path)
+        if not disk.may(place.directory, place.name, os.R_OK | os.W_OK):
+            disk.unlock(place.directory, place.name, stat.S_IRUSR | stat.S_IWUSR)
+            known = False
         try:
             return tree.open(row.path, disk.WRITE), old if known else None
-        except PermissionError:  # Read-only, and we are not root.
+        except OSError as error:  # It is another user's, or a program that still runs.
+            if error.errno not in {errno.EACCES, errno.EPERM, errno.ETXTBSY}:
+                raise
+            return self._create(row, exists=True), None
+
+    def _create(self, row: Row, *, exists: bool) -> int:
+        tree = self.trees[row.root]
+        if exists:
             tree.remove(row.path)
-            place = tree.place(row.path)
-            return disk.create(place.directory, place.name), None
+        place = tree.place_to_change(row.path)
+        fd = disk.create(place.directory, place.name)
+        if not row.path:
+            self._label(row.root, fd)
+        return fd
 
     def _current_digests(
         self, row: Row, fd: int, known: Row | None
@@ -236,20 +271,45 @@ class Shadow:
         fds: list[int] = []
         names = 0
         with contextlib.ExitStack() as last:
-            for names, row in enumerate(self._touched(), start=1):
-                with contextlib.ExitStack() as now:
+            for names, row in enumerate(self._to_finish(), start=1):
+                with contextlib.ExitStack() as now, self.trees[row.root].naming(row.path):
                     fd = self._open_to_finish(row)
                     if fd is not None:
                         (last if names <= FEW else now).callback(os.close, fd)
                         fds.append(fd)
                     self._set(row, fd)
-            if names + sum(1 for _ in self.unwanted()) > FEW:
+            is_locked = self._lock_directories()
+            if is_locked or names + sum(1 for _ in self.unwanted()) > FEW:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)
                 return
             for fd in fds:  # One after the other: the first one brings the journal up to date.
                 disk.sync(fd)
             self._sync_directories()
+
+    def _to_finish(self) -> Iterator[Row]:
+        """The rows of _touched(). A directory whose mode may lock us out is left for the end."""
+        for row in self._touched():
+            if row.kind == Kind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
+                self.trees[row.root].unlocked.add(row.path)
+            else:
+                yield row
+
+    def _lock_directories(self) -> bool:
+        """Give the unlocked directories their modes, the deepest first; whether there were any."""
+        is_locked = False
+        for root, tree in enumerate(self.trees):
+            while tree.unlocked:  # The way to one may unlock those above it.
+                path = max(tree.unlocked)
+                row = self.rows.at(self.number, root, path)
+                if row is not None and row.kind == Kind.DIRECTORY:
+                    with tree.naming(path):
+                        self._set(row, tree.directory(path))
+                    is_locked = True
+                tree.unlocked.discard(path)
+            if is_locked:
+                tree.forget()
+        return is_locked
 
     def _touched(self) -> Iterator[Row]:
         """The rows of wanted(), without those that the patch found intact."""
@@ -281,14 +341,22 @@ class Shadow:
         self.catalog.db.execute(query, (sign, row.id))
 
     def _sync_directories(self) -> None:
-        changed = {(row.root, row.path.rpartition(b"/")[0]) for row in self._touched() if row.path}
-        changed |= {(root, path.rpartition(b"/")[0]) for root, path, _ in self.unwanted() if path}
+        changed = {(row.root, parent_of(row.path)) for row in self._touched() if row.path}
+        changed |= {(root, parent_of(path)) for root, path, _ in self.unwanted() if path}
         for root, path in sorted(changed):
             found = self.trees[root].stat(path)
             if found is not None and stat.S_ISDIR(found.st_mode):
                 disk.sync(self.trees[root].directory(path))
         for parent in self.parents:
             disk.sync(parent)
+
+
+def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
+    """If these blocks are all zeros, make them a hole without reading them anywhere."""
+    count = len(digests) // DIGEST
+    if digests != ZERO_DIGEST * count:
+        return False
+    return first * BLOCK >= old_size or disk.punch(fd, first * BLOCK, count * BLOCK)
 
 
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
@@ -335,7 +403,12 @@ def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
     """Whether these blocks are intact, or the file is already doubtful."""
     if shadow.doubted(row.root, row.path):
         return True
-    fd = shadow.trees[row.root].open(row.path, disk.READ)
+    try:
+        fd = shadow.trees[row.root].open(row.path, disk.READ)
+    except PermissionError:  # Its mode forbids it, and we are not root.
+        return True
+    except (FileNotFoundError, NotADirectoryError):
+        return False
     try:
         for start in range(first - first % RUN, last, RUN):
             at = start % CHUNK * DIGEST

@@ -11,6 +11,7 @@ attempt is repeated.
 """
 
 import contextlib
+import errno
 import itertools
 import os
 import stat
@@ -25,6 +26,8 @@ from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, KnownBlocks,
 from hadelect.replication.catalog import CHUNK, Draft, FileDraft, Row, Sign
 from hadelect.replication.disk import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.file_tree import (
+    NOT_PERMITTED,
+    EntryPath,
     Found,
     Scan,
     Tree,
@@ -34,16 +37,18 @@ from hadelect.replication.file_tree import (
     recent,
     signature,
 )
-from hadelect.replication.file_watcher import EVERYWHERE, EntryPath, is_small
+from hadelect.replication.file_watcher import EVERYWHERE, is_small
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
+    MAX_SIZE,
     SUM,
     BlockRef,
     EntryChange,
     Kind,
     digests_of,
     header_hash,
+    nearest_time,
 )
 from hadelect.replication.shadow import Fill, Shadow
 from hadelect.replication.store_parts import StoreParts
@@ -55,6 +60,12 @@ from hadelect.replication.store_parts import StoreParts
 # Law 2: a file whose content is read twice and is the same block by block had this content at the
 #        instant between the two readings. Of a file that grows, the content of an instant is what
 #        it begins with later, up to the size that it had then.
+#
+# An entry that cannot be copied stops nothing: the version keeps what it had there, and a warning
+# names the entry until it has been copied.
+
+# A version names every block, also of a hole: 1 TiB takes 768 MiB in the catalog.
+MAX_HOLES = 1 << 40  # Bytes in one file.
 
 
 class Collector:
@@ -68,6 +79,7 @@ class Collector:
         # Files that were only appended to since they were read.
         self.growing: set[EntryPath] = set()
         self.unproven: set[EntryPath] = set()  # Too recent for their signature to be trusted.
+        self.unreadable: dict[EntryPath, str] = {}  # Not copied, and why.
         self.looked = False  # The first round is over; before, rows may be from earlier reads.
         self._fresh = fresh
         self.early_copies: EarlyCopies | None = None  # None: only compare, do not copy.
@@ -92,6 +104,40 @@ class Collector:
             if row is not None:
                 self.draft.drop(row)
             return True
+        except PermissionError:
+            return self._leave_out(found, NOT_PERMITTED)
+        except OSError as error:
+            error.filename = self.trees[found.root].full_path(found.path)
+            raise
+
+    def _leave_out(self, found: Found, why: str) -> bool:
+        """Keep the last copy of a file that cannot be read now. Whether the draft changed."""
+        self.unreadable[found.root, found.path] = why
+        row = self.draft.at(found.root, found.path)
+        if row is None or row.kind == Kind.FILE:
+            return False
+        self.draft.drop(row)
+        return True
+
+    def drop_orphans(self) -> bool:
+        """Drop the entries that are in no directory; whether there were any.
+
+        Peers refuse a version with one, and no scan reaches it. Earlier releases left them behind
+        when a file took the place of a directory.
+        """
+        number = self.draft.number
+        waiting = self.draft.db.execute(
+            "SELECT DISTINCT root, parent FROM entries WHERE born <= ?1 AND died > ?1 "
+            "AND parent NOTNULL EXCEPT "
+            "SELECT root, path FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2",
+            (number, Kind.DIRECTORY),
+        ).fetchall()
+        found = bool(waiting)
+        while waiting:
+            for row in self.draft.rows.below(number, *waiting.pop()):
+                self.draft.drop(row)
+                waiting.append((row.root, row.path))
+        return found
 
     def _header(self, found: Found, stat: os.stat_result, kind: Kind, mode: int = 0) -> EntryChange:
         return EntryChange(found.root, found.path, kind, mode, stat.st_uid, stat.st_gid, mtime_ns=0)
@@ -110,8 +156,10 @@ class Collector:
         place = self.trees[found.root].place(found.path)
         try:
             target = os.readlink(place.name, dir_fd=place.directory)
-        except OSError:  # It is no link any more.
-            return True
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            return True  # It is no link any more.
         header = self._header(found, found.stat, Kind.SYMLINK)
         change = replace(header, target=os.fsencode(target))
         sign = self._sign(found, found.stat)
@@ -126,20 +174,22 @@ class Collector:
     def again(self, found: Found) -> None:
         """Read a growing file up to the size that it had when it was found."""
         # The next round notices that.
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
 
     def _file(self, found: Found, row: Row | None) -> bool:
         try:
             fd = self.trees[found.root].open(found.path, disk.READ)
         except OSError as error:
-            if isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
+            if error.errno not in {errno.ELOOP, errno.ENXIO}:
                 raise
-            return True  # A symbolic link by now.
+            return True  # A symbolic link or a socket by now.
         try:
             stat = _when_found(found, os.fstat(fd))
             if kind_of(stat) is not Kind.FILE:
                 return True
+            if stat.st_size > min(MAX_SIZE, stat.st_blocks * 512 + MAX_HOLES):
+                return self._leave_out(found, f"its size of {stat.st_size} bytes is too large")
             ours = self.looked and row is not None and row.born == self.draft.number
             if ours and row and row.size < stat.st_size and self._was_only_appended(fd, row):
                 self.growing.add((found.root, found.path))
@@ -188,7 +238,7 @@ class Collector:
             if changed or not known.copy.is_complete:
                 self.early_copies.drop(spot)
         header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
-        change = replace(header, size=size, mtime_ns=stat.st_mtime_ns)
+        change = replace(header, size=size, mtime_ns=nearest_time(stat.st_mtime_ns))
         return blocks.end(change, sign)
 
 
@@ -224,19 +274,12 @@ class PathsToCheck:
     notified: frozenset[EntryPath] = frozenset()
 
 
-def has_content(directory: int, name: bytes) -> bool:
-    """Whether it is a file with a byte in it, or a directory with such a file."""
+def has_content(tree: Tree) -> bool:
+    """Whether it has a file with a byte in it, or may have one that we cannot see."""
     try:
-        found = os.stat(name, dir_fd=directory, follow_symlinks=False)
-        if kind_of(found) is not Kind.DIRECTORY:
-            return kind_of(found) is Kind.FILE and found.st_size > 0
-        fd = disk.open_directory(directory, name)
-    except (FileNotFoundError, NotADirectoryError):
-        return False
-    try:
-        return any(has_content(fd, os.fsencode(child)) for child in os.listdir(fd))  # noqa: PTH208
-    finally:
-        os.close(fd)
+        return any(kind_of(found) is Kind.FILE and found.st_size for _, found in tree.walk())
+    except PermissionError:
+        return True
 
 
 class Snapshot:
@@ -254,7 +297,7 @@ class Snapshot:
         if parts.catalog.version_of(1 - self.side) > self.held:  # Received, not installed.
             self.draft.back_to(self.held)
         self.trees = [root.live for root in parts.roots]
-        self.skipped: list[tuple[int, bytes]] = []
+        self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.draft, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
         self._linked = False  # A hard-linked file was written; inotify reported only one name.
@@ -271,7 +314,6 @@ class Snapshot:
 
     def _found(self, spots: PathsToCheck) -> Iterator[Found]:
         rows = self.draft.rows
-        self.skipped = []
         for index, tree in enumerate(self.trees):
             tree.forget()
             view = View(rows, self.draft.number, self.side, index, tree)
@@ -282,11 +324,14 @@ class Snapshot:
             for root, path in spots.spots or ():
                 if root == index:
                     yield from scan.at(path)
-            self.skipped += ((index, path) for path in scan.skipped)
+            self.skipped |= {(index, path) for path in scan.skipped}
+            for path, why in scan.unreadable.items():
+                self._collector.unreadable[index, path] = why
 
     def settle(self, spots: PathsToCheck) -> bool:
         """Collect until the files stop changing; False: no change at all. Raises UnstableError."""
-        if not self.collect(spots) and not self.draft.retimed:
+        healed = spots.spots is EVERYWHERE and self._collector.drop_orphans()
+        if not self.collect(spots) and not self.draft.retimed and not healed:
             return False
         self._collector.looked = True
         until = time.thread_time() + SETTLE_CPU_SECONDS
@@ -295,6 +340,8 @@ class Snapshot:
             moved = self.collect(self._next_paths())
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
+                if self.draft.orphan() is not None:  # It was seen, and its directory was not.
+                    self._collector.drop_orphans()
                 return True
             if turn >= ROUNDS and time.thread_time() >= until:
                 break
@@ -328,7 +375,8 @@ class Snapshot:
 
     def dirty(self, spots: PathsToCheck) -> bool:
         """As collect(), but the first difference is enough."""
-        return any(self._collector.collect(found) for found in self._found(spots))
+        found = self._found(spots)
+        return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def adds(self) -> bool:
         """Whether an entry was added or changed; deletions do not count."""
@@ -347,7 +395,7 @@ class Snapshot:
         held = self.parts.catalog.version(self.held)
         if held is None or not held.size:
             return False
-        return not any(has_content(tree.top.directory, tree.top.name) for tree in self.trees)
+        return not any(map(has_content, self.trees))
 
     def refuse_empty(self) -> None:
         """Raises EmptyStateError."""
@@ -358,11 +406,23 @@ class Snapshot:
             raise EmptyStateError(f"{why}: no version is taken")
 
     def warnings(self) -> tuple[str, ...]:
-        return tuple(
-            f"{os.fsdecode(os.path.join(os.fsencode(self.parts.roots[root].path), path))!r} is "  # noqa: PTH118
-            "neither a file, a directory nor a link (or its name is too long): not replicated"
-            for root, path in self.skipped[:MAX_WARNINGS]
+        special = tuple(
+            f"{self._shown(entry)} is neither a file, a directory nor a link: not replicated"
+            for entry in sorted(self.skipped)[:MAX_WARNINGS]
         )
+        return special + self.not_copied()
+
+    def not_copied(self) -> tuple[str, ...]:
+        """A sentence for each entry that the copies lack, or have in an older state."""
+        entries = sorted(self._collector.unreadable.items())[:MAX_WARNINGS]
+        return tuple(f"{self._shown(entry)} is not replicated: {why}" for entry, why in entries)
+
+    def _shown(self, entry: EntryPath) -> str:
+        return disk.printable(self.trees[entry[0]].full_path(entry[1]))
+
+    def result(self, line: Line | None, shadow: Shadow | None = None) -> "SnapshotResult":
+        again = self.growing | frozenset(self._collector.unreadable)
+        return SnapshotResult(line, self.warnings(), self.not_copied(), again, shadow)
 
 
 def _sizes(found: list[Found]) -> list[int]:
@@ -381,7 +441,8 @@ class _BlockChanged(Exception):
 class SnapshotResult:
     line: Line | None  # None: nothing has changed.
     warnings: tuple[str, ...]
-    growing: frozenset[EntryPath] = frozenset()  # Files that have grown since.
+    not_copied: tuple[str, ...]  # Those of the warnings that mean a loss at a failover.
+    again: frozenset[EntryPath]  # For the next snapshot: they have grown since, or were not read.
     shadow: Shadow | None = None  # To be patched to this version.
 
 
@@ -394,7 +455,7 @@ def take_snapshot(
         for _ in range(ATTEMPTS):
             taken = _attempt(parts, line_of, exact=exact, accept_empty=accept_empty)
             if taken is not None:
-                parts.written.reset(taken.growing)
+                parts.written.reset(taken.again)
                 return taken
     finally:
         parts.block_cache.close()
@@ -444,7 +505,7 @@ def _make_draft(
     same = held is not None and digest == held.line.version.digest and not draft.retimed
     if held is not None and (not changed or same):
         parts.catalog.erase(draft.number)
-        return SnapshotResult(None, snapshot.warnings(), snapshot.growing)
+        return snapshot.result(None)
     if not accept_empty:
         snapshot.refuse_empty()
     line = line_of(digest)
@@ -453,7 +514,7 @@ def _make_draft(
     if where.spots is EVERYWHERE:
         shadow.survey()
     shadow.preserve(parts.packs)
-    return SnapshotResult(line, snapshot.warnings(), snapshot.growing, shadow)
+    return snapshot.result(line, shadow)
 
 
 def _blocks(parts: StoreParts) -> Fill:
@@ -467,6 +528,9 @@ def _blocks(parts: StoreParts) -> Fill:
         ref = BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
         data, is_there = parts.reader.read_and_clone(ref, row.size, into)
         if digests_of(data) != wanted:
+            if not parts.reader.may_read_live(row):
+                yield first, parts.reader.read(parts.catalog.live_number, ref)
+                return
             raise _BlockChanged
         if not is_there:
             yield first, data

@@ -1,0 +1,431 @@
+"""No file that a scheduler can make stops replication: any time, kind, mode, name or depth."""
+
+import contextlib
+import ctypes
+import os
+import random
+import resource
+import stat
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.replication import disk, file_tree, file_watcher
+from hadelect.replication.catalog import Draft
+from hadelect.replication.disk import StoreError
+from hadelect.replication.manifest import (
+    BLOCK,
+    MAX_PATH,
+    MAX_TIME_NS,
+    MIN_TIME_NS,
+    EntryChange,
+    Kind,
+    Refused,
+    header_hash,
+)
+from tests.replication.machines import Member, replicate, same, tree
+
+Pair = tuple[Member, Member]
+YEAR_NS = 365 * 86400 * 10**9
+
+
+@pytest.fixture(params=["small", "large"])
+def pair(
+    request: pytest.FixtureRequest, place: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Pair]:
+    """Of a large state, only the paths that inotify has reported are scanned."""
+    if request.param == "large":
+        monkeypatch.setattr(file_watcher, "FEW", 0)
+    leader, standby = Member(place / "leader"), Member(place / "standby")
+    leader.spool.mkdir()
+    leader.queue.write_bytes(b"queue")
+    yield leader, standby
+    for member in (leader, standby):
+        member.store.close()
+        remove(member.path)
+
+
+def remove(path: Path) -> None:
+    """Of any depth and mode."""
+    parent = os.open(path.parent, os.O_RDONLY)
+    disk.remove_tree(parent, os.fsencode(path.name))
+    os.close(parent)
+
+
+def copy(leader: Member, standby: Member, term: int = 1) -> None:
+    leader.store.snapshot(leader.line_of(term))
+    if leader.store.held != standby.store.held:
+        replicate(leader, standby)
+    while standby.store.catch_up():
+        pass
+
+
+@contextlib.contextmanager
+def without_privileges() -> Iterator[None]:
+    """This thread has no effective capabilities: modes count, even for root."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    header, held = (ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)()
+    assert libc.capget(header, held) == 0
+    assert libc.capset(header, (ctypes.c_uint32 * 6)(0, *held[1:3], 0, *held[4:])) == 0
+    try:
+        yield
+    finally:
+        assert libc.capset(header, held) == 0
+
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: reads what others cannot")
+
+
+# --- Times ---
+
+
+@pytest.mark.parametrize(("years", "copied"), [(330, MAX_TIME_NS), (-400, MIN_TIME_NS)])
+def test_a_time_beyond_64_bits_becomes_the_nearest(pair: Pair, years: int, copied: int) -> None:
+    leader, standby = pair
+    os.utime(leader.queue, ns=(0, years * YEAR_NS))
+    if leader.queue.stat().st_mtime_ns != years * YEAR_NS:
+        pytest.skip("this file system cannot store the time")
+    copy(leader, standby)
+    assert standby.queue.stat().st_mtime_ns == copied
+    assert leader.store.snapshot(leader.line_of(1), exact=True) is None
+    assert not standby.store.look(exact=True).dirty
+
+
+def test_a_file_from_before_the_clock_was_set_back_is_not_read_for_ever(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "file").touch()
+    found = (tmp_path / "file").stat()
+    monkeypatch.setattr(time, "time_ns", lambda: found.st_ctime_ns)
+    assert file_tree.recent(found)
+    monkeypatch.setattr(time, "time_ns", lambda: found.st_ctime_ns - YEAR_NS)
+    assert not file_tree.recent(found)
+
+
+# --- Kinds ---
+
+
+def make(path: Path, kind: str) -> None:
+    match kind:
+        case "directory":
+            (path / "below").mkdir(parents=True)
+            (path / "below" / "file").write_bytes(b"below")
+        case "file":
+            path.write_bytes(b"file")
+        case "link":
+            path.symlink_to("..")
+        case _:
+            os.mknod(path, 0o600 | (stat.S_IFIFO if kind == "fifo" else stat.S_IFSOCK))
+
+
+def replicated(path: Path) -> dict[bytes, tuple[object, ...]]:
+    """As tree(), without pipes and sockets."""
+    found: dict[bytes, tuple[object, ...]] = {}
+    for entry in (path, *path.rglob("*")):
+        known = entry.lstat()
+        what: object = None
+        if stat.S_ISREG(known.st_mode):
+            what = entry.read_bytes(), max(MIN_TIME_NS, min(known.st_mtime_ns, MAX_TIME_NS))
+        elif stat.S_ISLNK(known.st_mode):
+            what = entry.readlink()
+        elif not stat.S_ISDIR(known.st_mode):
+            continue
+        found[os.fsencode(entry.relative_to(path))] = known.st_mode, what
+    return found
+
+
+KINDS = ("directory", "file", "link", "fifo", "socket")
+
+
+@pytest.mark.parametrize("before", KINDS)
+def test_a_directory_is_replaced_by_one_with_other_kinds(pair: Pair, before: str) -> None:
+    leader, standby = pair
+    for number, kind in enumerate([one for after in KINDS for one in (before, after)]):
+        new = leader.path / "new"
+        new.mkdir()
+        make(new / "entry", kind)
+        if number:
+            (leader.spool / "a").rename(leader.path / f"old.{number}")
+        new.rename(leader.spool / "a")
+        copy(leader, standby)
+        assert replicated(standby.spool) == replicated(leader.spool), kind
+
+
+def test_a_catalog_with_entries_in_no_directory_heals(pair: Pair) -> None:
+    """An earlier release kept the entries below a directory that had become a file."""
+    leader, standby = pair
+    (leader.spool / "file").write_bytes(b"1")
+    copy(leader, standby)
+    catalog = leader.store._parts.catalog
+    with catalog.transaction():
+        draft = Draft(catalog)
+        for path in (b"file/a", b"file/a/b", b"gone/c"):
+            orphan = EntryChange(1, path, Kind.DIRECTORY, 0o755)
+            draft.put(orphan, header_hash(orphan).digest(), 0, None)
+        draft.set_line(leader.line_of(1)(draft.digest()))
+        catalog.finish(draft.number, (0, 1))
+    leader.reopen()
+    with pytest.raises(Refused, match="is not in a directory"):
+        replicate(leader, standby)
+    assert leader.store.look().dirty
+    copy(leader, standby)
+    assert same(leader, standby)
+    assert standby.store.held == leader.store.held
+    assert not leader.store.look().dirty
+
+
+# --- Names and depth ---
+
+
+def nest(top: Path, depth: int) -> None:
+    fd = os.open(top, os.O_RDONLY)
+    for _ in range(depth):
+        os.mkdir("d", dir_fd=fd)
+        above, fd = fd, os.open("d", os.O_RDONLY, dir_fd=fd)
+        os.close(above)
+    os.close(fd)
+
+
+@contextlib.contextmanager
+def few_descriptors(more: int) -> Iterator[None]:
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    highest = max(int(fd.name) for fd in Path("/proc/self/fd").iterdir())
+    resource.setrlimit(resource.RLIMIT_NOFILE, (highest + more, limits[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+@pytest.mark.full
+def test_a_very_deep_tree(pair: Pair) -> None:
+    """It is copied as deep as a path may be long; what is deeper is named."""
+    leader, standby = pair
+    nest(leader.spool, 2100)
+    deepest = "/".join("d" * (MAX_PATH // 2))
+    leader.queue.write_bytes(b"")
+    (leader.spool / "d" / "first").write_bytes(b"1")
+    with few_descriptors(200):
+        copy(leader, standby)
+        assert (standby.spool / deepest).is_dir()
+        assert [f"{leader.spool}/{deepest}/d " in one for one in leader.store.warnings] == [True]
+        (leader.spool / "d" / "first").rename(leader.spool / deepest[:-2] / "f")
+        assert leader.store.look().dirty
+        copy(leader, standby)
+        leader.queue.write_bytes(b"1")
+        (leader.spool / "d").rename(leader.path / "away")
+        copy(leader, standby)
+        standby.queue.write_bytes(b"2")
+        copy(standby, leader, 2)
+    assert same(leader, standby)
+
+
+def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In one line that can be sent, whatever bytes the name has."""
+
+    def fail(step: str) -> None:
+        if step == "create":
+            raise OSError(5, "Input/output error")
+
+    leader, _ = pair
+    leader.snap()
+    (leader.spool / os.fsdecode(b"\xff\n")).write_bytes(b"1")
+    monkeypatch.setattr(disk, "before", fail)
+    with pytest.raises(StoreError) as raised:
+        leader.snap()
+    assert str(raised.value).startswith(f"{leader.path}/.spool.hadelect/\\xff\\n: Input/output")
+
+
+# --- Modes, without root ---
+
+
+@pytest.mark.parametrize("mode", [0o555, 0o500, 0o2555])
+def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
+    leader, standby = pair
+    directory = leader.spool / "d"
+    directory.mkdir()
+    with without_privileges():
+        for number, kind in enumerate(("file", "directory", "link", "file")):
+            directory.chmod(0o700)
+            remove(directory / f"{number - 2}")
+            make(directory / f"{number}", kind)
+            directory.chmod(mode)
+            copy(leader, standby)
+            assert same(leader, standby)
+        remove(directory)
+        copy(leader, standby)
+        assert same(leader, standby)
+
+
+@needs_root
+@pytest.mark.parametrize("locked", ["d/file", "d"])
+def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked: str) -> None:
+    """All else is replicated meanwhile, and the entry too as soon as it can be read."""
+    leader, standby = pair
+    (leader.spool / "d").mkdir()
+    (leader.spool / "d" / "file").write_bytes(b"old")
+    copy(leader, standby)
+    (leader.spool / "d" / "file").write_bytes(b"new")
+    (leader.spool / locked).chmod(0)
+    with without_privileges():
+        for number in range(2):
+            leader.queue.write_bytes(b"%d" % number)
+            copy(leader, standby)
+            assert standby.queue.read_bytes() == b"%d" % number
+            assert (standby.spool / "d" / "file").read_bytes() == b"old"
+            assert leader.store.warnings[0].startswith(f"{leader.spool / locked} is not replicated")
+        (leader.spool / locked).chmod(0o700)
+        copy(leader, standby)
+    assert same(leader, standby)
+    assert not leader.store.warnings
+
+
+@needs_root
+@pytest.mark.parametrize("mode", [0, 0o444, 0o111, 0o200])
+def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
+    leader, standby = pair
+    (leader.spool / "a" / "b").mkdir(parents=True)
+    for number in range(4):
+        file = leader.spool / "a" / "b" / f"{number % 3}"
+        file.write_bytes(b"%d" % number)
+        for path in (file, file.parent, file.parent.parent):
+            path.chmod(mode)
+        leader.snap()
+        with without_privileges():
+            incoming = standby.store.receive(leader.store.held, None)
+            for change in leader.store.read_only.changes(incoming.line.version, None):
+                incoming.entry(change)
+            refs = list(incoming.missing())
+        blocks = list(leader.store.read_only.read(incoming.line.version, refs))
+        with without_privileges():
+            for ref, data in zip(refs, blocks, strict=True):
+                incoming.block(ref, data)
+            incoming.complete()
+            standby.store.install(incoming.line)
+            while standby.store.catch_up():
+                pass
+            assert not standby.store.look().dirty
+        assert same(leader, standby)
+
+
+# --- Sizes ---
+
+
+def test_the_holes_of_a_huge_file_are_not_read(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    leader, standby = pair
+    read, preadv = [], os.preadv
+
+    def counted(*arguments: object) -> int:
+        read.append(preadv(*arguments))
+        return read[-1]
+
+    with (leader.spool / "sparse").open("wb") as file:
+        file.truncate(4 << 30)
+        os.pwrite(file.fileno(), b"data", 3 << 30)
+    monkeypatch.setattr(os, "preadv", counted)
+    leader.snap()
+    assert replicate(leader, standby) == BLOCK + len(b"queue")
+    assert sum(read) < 64 << 20
+    with (standby.spool / "sparse").open("rb") as file:
+        assert os.pread(file.fileno(), 5, (3 << 30) - 1) == b"\0data"
+        assert file.seek(0, os.SEEK_END) == 4 << 30
+
+
+def test_a_file_that_is_too_large_is_named(pair: Pair) -> None:
+    leader, standby = pair
+    with (leader.spool / "sparse").open("wb") as file:
+        file.truncate(2 << 40)
+    copy(leader, standby)
+    assert standby.queue.read_bytes() == b"queue"
+    assert leader.store.warnings[0].startswith(f"{leader.spool}/sparse is not replicated")
+
+
+# --- Labels ---
+
+
+@needs_root
+def test_a_new_shadow_gets_the_label_of_the_live_root(pair: Pair) -> None:
+    """Otherwise it would have the SELinux label of the directory above."""
+    leader, standby = pair
+    standby.spool.mkdir()
+    standby.queue.touch()
+    label = b"system_u:object_r:condor_var_lib_t:s0\0"
+    try:
+        for root in (standby.spool, standby.queue):
+            os.setxattr(root, "security.selinux", label)
+    except OSError:
+        pytest.skip("this label cannot be set here")
+    copy(leader, standby)
+    for root in (standby.spool, standby.queue):
+        assert os.getxattr(root, "security.selinux") == label
+
+
+# --- All of it, at random ---
+
+NAMES = ("a", "b", os.fsdecode(b"\xff\n"), "n" * 255)
+FILE_MODES = (0o644, 0o444, 0o400, 0o4755, 0o6555, 0, 0o200)
+DIRECTORY_MODES = (0o755, 0o555, 0o500, 0o3775, 0, 0o444, 0o300)
+
+
+def change(top: Path, dice: random.Random) -> None:
+    """One thing that a scheduler may do. Root does it, so that no mode is in the way."""
+    entries = sorted(top.rglob("*"))
+    directories = [top, *(one for one in entries if stat.S_ISDIR(one.lstat().st_mode))]
+    new = dice.choice(directories) / dice.choice(NAMES)
+    old = dice.choice(entries) if entries else new
+    aside = top.with_name("aside")
+    is_file = old.is_file() and not old.is_symlink()
+    is_apart = not (new.is_relative_to(old) or old.is_relative_to(new))
+    match dice.choice(("make", "make", "swap", "swap", "write", "mode", "time", "remove")):
+        case "make":
+            remove(new)
+            make(new, dice.choice((*KINDS, "directory", "file")))
+        case "swap" if is_apart:
+            old.rename(aside)
+            if os.path.lexists(new):
+                new.rename(old)
+            aside.rename(new)
+        case "write" if is_file:
+            old.write_bytes(dice.randbytes(dice.choice((0, 9, BLOCK + 1))))
+        case "mode" if is_file or old in directories:
+            old.chmod(dice.choice(FILE_MODES if is_file else DIRECTORY_MODES))
+        case "time" if is_file:
+            os.utime(old, ns=(0, dice.randint(-500, 500) * YEAR_NS))
+        case "remove":
+            remove(old)
+
+
+def make_readable(top: Path) -> None:
+    for entry in top.rglob("*"):
+        mode = entry.lstat().st_mode
+        needed = 0o500 if stat.S_ISDIR(mode) else 0o400
+        if mode & needed != needed:
+            entry.chmod(mode | needed)
+
+
+@needs_root
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.full) for n in range(4, 30))]
+)
+def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, seed: int) -> None:
+    """The daemons have no privileges. The lead changes, and the daemons restart."""
+    leader, standby = pair
+    dice, term = random.Random(seed), 1
+    for turn in range(30):
+        for _ in range(dice.randint(1, 6)):
+            change(leader.spool, dice)
+        leader.queue.write_bytes(b"%d" % turn)
+        if is_readable := dice.random() < 0.5:
+            make_readable(leader.spool)
+        with without_privileges():
+            copy(leader, standby, term)
+        assert tree(standby.queue) == tree(leader.queue)
+        is_named = any("is not replicated" in text for text in leader.store.warnings)
+        assert not (is_readable and is_named)
+        assert is_named or replicated(standby.spool) == replicated(leader.spool)
+        if dice.random() < 0.2:
+            leader, standby, term = standby, leader, term + 1
+        if dice.random() < 0.1:
+            dice.choice(pair).reopen()
