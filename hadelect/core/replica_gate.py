@@ -276,6 +276,8 @@ def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
     theirs = said_by(state.peer(to)) if to is not None else None
     if theirs is None or not too_old(rules, state, theirs):
         return ""
+    if theirs.version is None:
+        return f"{to} has no copy yet; let it catch up, or --force"
     return f"{to}'s state is too old: {age(theirs)}; let it catch up, or --force"
 
 
@@ -302,5 +304,5 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
 def age(said: Replica) -> str:
     """A copy's age in words, like `7.42, 3.1 s behind`."""
     if said.version is None:
-        return "it has no copy yet"
+        return "none"
     return f"{said.version}, {lag_in_words(seconds(said.lag_ms))}"

@@ -630,7 +630,7 @@ def test_a_handover_to_state_that_is_too_old_is_refused() -> None:
 def test_a_handover_to_who_has_no_copy_is_refused() -> None:
     """But where nobody has one there is nothing to lack."""
     member = running(copy_of(5), said=Replica())
-    assert "it has no copy yet" in refusal(member, Handover(1, B, "an upgrade"))
+    assert "has no copy yet" in refusal(member, Handover(1, B, "an upgrade"))
     member = running(Replica(ready=True), said=Replica())
     assert refusal(member, Handover(1, B, "an upgrade", dry_run=True)) == ""
 
