@@ -153,15 +153,15 @@ async def test_an_account_with_another_number(tmp_path: Path) -> None:
     """Both numbers are named, until the peer has mended it. Unknown names are no fault."""
     name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
     async with pool(tmp_path) as (one, other), Had(other.daemon) as had:
-        setup = other.daemon.setup
-        await until(lambda: Account(name, uid, is_group=False) in setup.accounts)
-        setup.accounts = (Account(name, 61001, False), Account("nobody here", 5, False))
-        await had.leads(7)
+        setup, peer = one.daemon.setup, other.daemon.driver.rules.me
+        real = Account(name, uid, is_group=False)
+        await until(lambda: real in other.daemon.setup.accounts)
+        await had.leads(7)  # Now it sends an advert, and its accounts with it.
+        await until(lambda: real in setup._peer_accounts.get(peer, ()))
+        setup.heard_accounts(peer, (replace(real, number=61001), replace(real, name="not here")))
         await until(lambda: warnings(one))
-        peer = other.daemon.driver.rules.me
         assert warnings(one).startswith(f"user {name} has uid {uid} on this member and 61001 on")
         assert peer in warnings(one)
-        assert "nobody here" not in warnings(one)
-        setup.accounts = (Account(name, uid, False),)
-        (other.root / "job").write_text("1")
+        assert "not here" not in warnings(one)
+        setup.heard_accounts(peer, (real,))
         await until(lambda: not warnings(one))
