@@ -30,6 +30,7 @@ from hadelect.cli.output import Exit, Failure, age
 from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import check_socket, pool_of
 from hadelect.config.errors import printable
+from hadelect.core.queries import lag_in_words
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 
@@ -60,7 +61,7 @@ def state() -> None:
 @format_option
 @config_options
 def list_(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the versions kept here, who has which, and what was kept aside.
+    """Show the versions kept here, who has which, and the saved copies.
 
     Exit code: 0, or 1 if no controllee could start on this copy, or 3 if no daemon runs here.
     """
@@ -92,31 +93,55 @@ def show(source: ConfigSource, version: str, form: str) -> None:
 @reason_option(required=True)
 @order
 async def restore(source: ConfigSource, version: str, reason: str) -> pb.OrderReply:
-    """Make the content of VERSION the newest version. The controllee must not run."""
+    """Make VERSION the newest state: a kept version, or a saved copy by its name.
+
+    What it replaces is saved. The scheduler must not run.
+    """
     return await _send(source, pb.RestoreRequest(version=version, reason=reason))
+
+
+@state.command()
+@reason_option(required=True)
+@order
+async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
+    """Make the files of this member the newest state.
+
+    For a restored backup, a move to another disk, and a pool's first start. What they replace is
+    saved. The scheduler must not run.
+    """
+    return await _send(source, pb.AdoptRequest(reason=reason))
+
+
+ACCEPTANCES = {
+    "accept_loss": pb.ACCEPTANCE_LOSS,
+    "accept_empty_state": pb.ACCEPTANCE_EMPTY_STATE,
+    "accept_unsaved": pb.ACCEPTANCE_UNSAVED,
+    "accept_directory": pb.ACCEPTANCE_DIRECTORY,
+}
 
 
 @state.command()
 @click.option("--accept-loss", is_flag=True, help="Start without the newest version known.")
 @click.option("--accept-empty-state", is_flag=True, help="Start on nothing.")
+@click.option("--accept-unsaved", is_flag=True, help="Replace files that there is no room to save.")
+@click.option("--accept-directory", is_flag=True, help="The state has moved to another disk.")
 @reason_option(required=True)
 @order
-async def accept(
-    source: ConfigSource, accept_loss: bool, accept_empty_state: bool, reason: str
-) -> pb.OrderReply:
-    """Consent, for the next start of the controllee here, to what would hold it back."""
-    if accept_loss == accept_empty_state:
-        raise click.UsageError("say --accept-loss or --accept-empty-state, one of the two")
-    what = pb.ACCEPTANCE_LOSS if accept_loss else pb.ACCEPTANCE_EMPTY_STATE
-    return await _send(source, pb.AcceptRequest(what=what, reason=reason))
+async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderReply:
+    """Consent, once and on this member, to what `hadelect status` asks about."""
+    given = [ACCEPTANCES[name] for name, is_given in flags.items() if is_given]
+    if len(given) != 1:
+        names = ", ".join(f"--{name.replace('_', '-')}" for name in ACCEPTANCES)
+        raise click.UsageError(f"say one of {names}")
+    return await _send(source, pb.AcceptRequest(what=given[0], reason=reason))
 
 
 @state.command()
-@click.argument("aside")
+@click.argument("aside", metavar="NAME")
 @reason_option()
 @order
 async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply:
-    """Delete what was kept ASIDE; `hadelect state list` names it. There is no way back."""
+    """Delete the saved copy NAME; `hadelect state list` names it. There is no way back."""
     return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
 
 
@@ -234,7 +259,8 @@ def state_table(reply: pb.StateReply) -> RenderableType:
     parts: list[RenderableType] = [Text(_headline(reply), style="bold")]
     if reply.replica.problem:
         parts.append(Text(f"problem: {reply.replica.problem}", style="bold red"))
-    parts += [Text(f"warning: {text}", style="yellow") for text in reply.warnings]
+    warnings = (*reply.replica.warnings, *reply.warnings)
+    parts += [Text(f"warning: {text}", style="yellow") for text in warnings]
     if reply.HasField("progress"):
         parts.append(Text(_progress_text(reply.progress)))
     tables = (
@@ -253,8 +279,13 @@ def _headline(reply: pb.StateReply) -> str:
     ready = "ready" if reply.replica.ready else "not ready"
     if reply.leads:
         return f"{text}, leads term {reply.term}"
-    behind = f"{age(reply.replica.lag_ms / 1000)} behind" if reply.replica.lag_ms else "current"
+    behind = _behind(reply.replica) if reply.replica.lag_ms else "current"
     return f"{text}, {ready}, {behind}; leader: {reply.leader or 'none'}"
+
+
+def _behind(replica: pb.Replica) -> str:
+    seconds = replica.lag_ms / 1000
+    return lag_in_words(seconds, age(seconds))
 
 
 def _progress_text(progress: pb.Progress) -> str:
@@ -279,7 +310,7 @@ def _peer_row(peer: pb.PeerState) -> dict[str, str | Text]:
     return {
         "MEMBER": peer.member,
         "VERSION": version,
-        "BEHIND": age(peer.replica.lag_ms / 1000) if known else "-",
+        "LAG": _behind(peer.replica) if known else "-",
         "CONNECTED": Text(peer.trouble or "yes", style="red" if peer.trouble else ""),
     }
 
@@ -294,9 +325,10 @@ def _version_row(kept: pb.KeptVersion) -> dict[str, str]:
     }
 
 
-def _aside_row(aside: pb.KeptAside) -> dict[str, str]:
+def _aside_row(aside: pb.KeptAside) -> dict[str, str | Text]:
     return {
-        "ASIDE": aside.name,
+        "SAVED": Text(aside.name, style="yellow" if aside.concern == "alarm" else ""),
+        "KIND": aside.concern,
         "TAKEN": aside.taken_at,
         "WHERE": aside.path,
         "WHY": aside.because,

@@ -36,6 +36,7 @@ from hadelect.core.vocabulary import (
     NO_TERM,
     Cause,
     CommandKind,
+    ControlleeState,
     Name,
     Role,
     Rules,
@@ -125,9 +126,19 @@ def told_of(rules: Rules, state: State) -> Told:
     """The part of the leadership that the replication daemon must know."""
     leading = state.leading
     if state.role is Role.LEADER and leading is not None:
-        return Told(state.leader, writes_under(rules, state), leads=True, started=leading.started)
+        term, stopped = writes_under(rules, state), is_stopped(rules, state)
+        return Told(state.leader, term, True, leading.started, stopped, state.since)
     leads = leader_lives(state, state.now) or may_lead_on(rules, state)
     return Told(state.leader if leads else None, last_led(state))
+
+
+def is_stopped(rules: Rules, state: State) -> bool:
+    """Whether the controllee has ended, and waits for the end of a pause or for its state.
+
+    An ordinary restart does not count: it must not wait for a version of the last writes.
+    """
+    ended = state.controllee.state is ControlleeState.STOPPED
+    return (ended and rules.paused) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:

@@ -8,9 +8,13 @@ Law 3: "Newer" does not mean "contains". If two lines have forked, the one with 
 Law 4: In mode none, a member that lost its store may lead a term again, and reuse its places. So a
        line also names the stores that wrote it. If two stores wrote in one term, neither contains
        what the other wrote.
+
+A version that no scheduler made from the one before it is a break: a restored backup, a deleted
+state. It has its place in the line, but each member saves what it replaces (`continues`).
 """
 
 from collections.abc import Iterable
+from enum import Enum
 from typing import NamedTuple
 
 from hadelect.core.frozen import dataclass
@@ -47,6 +51,38 @@ class End(NamedTuple):
     store: int = 0  # 0 = an earlier release did not say; it matches any store.
 
 
+class BreakCause(Enum):
+    """Why a version does not continue the one before it. The values are stored and sent."""
+
+    RESTORED = "restored"  # By `hadelect state restore`.
+    ADOPTED = "adopted"  # By `hadelect state adopt`.
+    EMPTY_START = "empty-start"  # By `hadelect state accept --accept-empty-state`.
+    UNWATCHED = "unwatched"  # Probably the scheduler's last writes, but nobody saw them made.
+    EDITED = "edited"  # The files changed while no scheduler ran.
+    VANISHED = "vanished"  # All files or nearly all were deleted.
+    ROLLED_BACK = "rolled-back"  # Files were replaced by older ones.
+    OTHER_DIRECTORY = "other-directory"  # A disk was mounted or unmounted under the scheduler.
+    POWER_CUT = "power-cut"  # The files may lack what the scheduler had not synced.
+    UNKNOWN = "unknown"  # A later release has named a cause that this one does not know.
+
+
+def break_cause(value: str) -> BreakCause:
+    return next((cause for cause in BreakCause if cause.value == value), BreakCause.UNKNOWN)
+
+
+@dataclass(frozen=True, slots=True)
+class Break:
+    """The version at this place does not continue the one before it."""
+
+    term: Term
+    sequence: int
+    cause: BreakCause
+
+    @property
+    def place(self) -> tuple[int, int]:
+        return self.term, self.sequence
+
+
 @dataclass(frozen=True, slots=True)
 class Line:
     """A version and its origin: the last version of every earlier term, oldest first."""
@@ -54,6 +90,7 @@ class Line:
     version: Version
     ends: tuple[End, ...] = ()
     store: int = 0  # The store that wrote this version; as in End.
+    last_break: Break | None = None  # Earlier releases neither send nor keep it.
 
     @property
     def end(self) -> End:
@@ -109,6 +146,17 @@ def contains(line: Line | None, older: Line | None) -> bool:
     return any(within(older.end, end) for end in (*line.ends, line.end))
 
 
+def break_after(line: Line, older: Line) -> BreakCause | None:
+    """The cause of the line's last break, if that came after `older`."""
+    last = line.last_break
+    return last.cause if last is not None and last.place > older.version.place else None
+
+
+def continues(line: Line, older: Line | None) -> bool:
+    """Whether schedulers alone have made `line` of `older`, so that replacing it loses nothing."""
+    return older is None or (contains(line, older) and break_after(line, older) is None)
+
+
 def within(one: End, end: End) -> bool:
     """Whether `one` lies on the way to `end`."""
     alike = one.store == end.store or 0 in {one.store, end.store}
@@ -133,7 +181,15 @@ def continued(line: Line | None, term: Term, digest: str, store: int) -> Line:
     if term < last.term:
         raise ValueError(f"version {last} cannot be continued under the lower term {term}")
     sequence = last.sequence + 1 if term == last.term else 1
-    if (last.term, line.store) == (term, store):
-        return Line(Version(term, sequence, digest), line.ends, store)
-    ends = (*line.ends, line.end)[-ENDS_KEPT:]
-    return Line(Version(term, sequence, digest), ends, store)
+    same_writer = (last.term, line.store) == (term, store)
+    ends = line.ends if same_writer else (*line.ends, line.end)[-ENDS_KEPT:]
+    return Line(Version(term, sequence, digest), ends, store, line.last_break)
+
+
+def as_break(line: Line, cause: BreakCause | None) -> Line:
+    """The same version, marked as one that does not continue the one before; unchanged for None."""
+    if cause is None:
+        return line
+    return Line(
+        line.version, line.ends, line.store, Break(line.version.term, line.version.sequence, cause)
+    )

@@ -12,6 +12,8 @@ class Acceptance(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCEPTANCE_UNSPECIFIED: _ClassVar[Acceptance]
     ACCEPTANCE_LOSS: _ClassVar[Acceptance]
     ACCEPTANCE_EMPTY_STATE: _ClassVar[Acceptance]
+    ACCEPTANCE_UNSAVED: _ClassVar[Acceptance]
+    ACCEPTANCE_DIRECTORY: _ClassVar[Acceptance]
 
 class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -23,6 +25,8 @@ class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
 ACCEPTANCE_UNSPECIFIED: Acceptance
 ACCEPTANCE_LOSS: Acceptance
 ACCEPTANCE_EMPTY_STATE: Acceptance
+ACCEPTANCE_UNSAVED: Acceptance
+ACCEPTANCE_DIRECTORY: Acceptance
 KIND_UNSPECIFIED: Kind
 KIND_FILE: Kind
 KIND_DIRECTORY: Kind
@@ -50,14 +54,26 @@ class End(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., store: _Optional[int] = ...) -> None: ...
 
 class Line(_message.Message):
-    __slots__ = ("version", "ends", "store")
+    __slots__ = ("version", "ends", "store", "last_break")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     ENDS_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
+    LAST_BREAK_FIELD_NUMBER: _ClassVar[int]
     version: Version
     ends: _containers.RepeatedCompositeFieldContainer[End]
     store: int
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., ends: _Optional[_Iterable[_Union[End, _Mapping]]] = ..., store: _Optional[int] = ...) -> None: ...
+    last_break: Break
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., ends: _Optional[_Iterable[_Union[End, _Mapping]]] = ..., store: _Optional[int] = ..., last_break: _Optional[_Union[Break, _Mapping]] = ...) -> None: ...
+
+class Break(_message.Message):
+    __slots__ = ("term", "sequence", "cause")
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    term: int
+    sequence: int
+    cause: str
+    def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
     __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings")
@@ -124,16 +140,20 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
     started: bool
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ...) -> None: ...
+    stopped: bool
+    since: int
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after")
@@ -271,16 +291,18 @@ class KeptVersion(_message.Message):
     def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., taken_at: _Optional[str] = ..., entries: _Optional[int] = ..., bytes: _Optional[int] = ..., installed: _Optional[bool] = ...) -> None: ...
 
 class KeptAside(_message.Message):
-    __slots__ = ("name", "path", "because", "taken_at")
+    __slots__ = ("name", "path", "because", "taken_at", "concern")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     BECAUSE_FIELD_NUMBER: _ClassVar[int]
     TAKEN_AT_FIELD_NUMBER: _ClassVar[int]
+    CONCERN_FIELD_NUMBER: _ClassVar[int]
     name: str
     path: str
     because: str
     taken_at: str
-    def __init__(self, name: _Optional[str] = ..., path: _Optional[str] = ..., because: _Optional[str] = ..., taken_at: _Optional[str] = ...) -> None: ...
+    concern: str
+    def __init__(self, name: _Optional[str] = ..., path: _Optional[str] = ..., because: _Optional[str] = ..., taken_at: _Optional[str] = ..., concern: _Optional[str] = ...) -> None: ...
 
 class PeerState(_message.Message):
     __slots__ = ("member", "reachable", "replica", "trouble")
@@ -348,6 +370,14 @@ class RestoreRequest(_message.Message):
     reason: str
     operator: str
     def __init__(self, version: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+
+class AdoptRequest(_message.Message):
+    __slots__ = ("reason", "operator")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    operator: str
+    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class AcceptRequest(_message.Message):
     __slots__ = ("what", "reason", "operator")
@@ -436,7 +466,7 @@ class Greeting(_message.Message):
     def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ...) -> None: ...
 
 class Advert(_message.Message):
-    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote")
+    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean")
     LINE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -448,6 +478,7 @@ class Advert(_message.Message):
     OTHERS_FIELD_NUMBER: _ClassVar[int]
     SENT_AT_FIELD_NUMBER: _ClassVar[int]
     WROTE_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_FIELD_NUMBER: _ClassVar[int]
     line: Line
     known: Version
     leads: int
@@ -459,7 +490,8 @@ class Advert(_message.Message):
     others: int
     sent_at: int
     wrote: int
-    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ...) -> None: ...
+    clean: bool
+    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ...) -> None: ...
 
 class Asker(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "seal")

@@ -135,6 +135,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.RestoreRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
                 _registered_method=True)
+        self.Adopt = channel.unary_unary(
+                '/hadelect.v1.State/Adopt',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.AdoptRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+                _registered_method=True)
         self.Accept = channel.unary_unary(
                 '/hadelect.v1.State/Accept',
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.AcceptRequest.SerializeToString,
@@ -178,6 +183,12 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Adopt(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Accept(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -211,6 +222,11 @@ def add_StateServicer_to_server(servicer, server):
             'Restore': grpc.unary_unary_rpc_method_handler(
                     servicer.Restore,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.RestoreRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
+            ),
+            'Adopt': grpc.unary_unary_rpc_method_handler(
+                    servicer.Adopt,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.AdoptRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
             ),
             'Accept': grpc.unary_unary_rpc_method_handler(
@@ -333,6 +349,33 @@ class State:
             target,
             '/hadelect.v1.State/Restore',
             hadelect_dot_pb_dot_replication__pb2.RestoreRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Adopt(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.State/Adopt',
+            hadelect_dot_pb_dot_replication__pb2.AdoptRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
             options,
             channel_credentials,

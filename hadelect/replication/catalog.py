@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from hadelect.core.frozen import dataclass
-from hadelect.core.versions import End, Line, Version
+from hadelect.core.versions import Break, End, Line, Version, break_cause
 from hadelect.core.vocabulary import Term
 from hadelect.replication import disk
 from hadelect.replication.disk import GoneError, NewerError, StoreError
@@ -53,7 +53,7 @@ _SCHEMA = f"""
 CREATE TABLE state(format, roots, live, side0, side1, switching, catching_up, seed);
 CREATE TABLE versions(
     id INTEGER PRIMARY KEY AUTOINCREMENT, term, sequence, digest, ends, taken_at, entries, size,
-    buckets, complete, store);
+    buckets, complete, store, last_break);
 CREATE TABLE entries(
     id INTEGER PRIMARY KEY, root INTEGER, path BLOB, parent BLOB, kind, mode, uid, gid, size,
     mtime_ns, target BLOB, bucket, digest BLOB, file INTEGER, born INTEGER,
@@ -147,8 +147,10 @@ class Catalog:
                 )
         made_for = self.get("roots")
         columns = [row[1] for row in self.db.execute("PRAGMA table_info(versions)")]
-        if "store" not in columns:  # Made by an earlier release.
-            self.db.execute("ALTER TABLE versions ADD COLUMN store DEFAULT 0")
+        # Earlier releases made the table without these, and ignore them: the format is the same.
+        for column, default in (("store", "0"), ("last_break", "NULL")):
+            if column not in columns:
+                self.db.execute(f"ALTER TABLE versions ADD COLUMN {column} DEFAULT {default}")
         if (old_roots := json.loads(made_for)) != roots:
             raise self._roots_changed(old_roots, roots)
         if self.get("live") not in (0, 1):
@@ -316,16 +318,17 @@ class Catalog:
 
     def set_line(self, number: int, line: Line, entries: int, size: int) -> None:
         """Record the line and the size of a version."""
-        version = line.version
+        version, last = line.version, line.last_break
         self.db.execute(
             "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
-            "taken_at = ?, entries = ?, size = ? WHERE id = ?",
+            "last_break = ?, taken_at = ?, entries = ?, size = ? WHERE id = ?",
             (
                 version.term,
                 version.sequence,
                 version.digest,
                 json.dumps(line.ends),
                 line.store,
+                json.dumps([*last.place, last.cause.value]) if last else None,
                 time.time(),
                 entries,
                 size,
@@ -336,7 +339,7 @@ class Catalog:
     def versions(self) -> list[VersionRow]:
         """The complete versions, newest first."""
         found = self.db.execute(
-            "SELECT id, term, sequence, digest, ends, store, taken_at, entries, size "
+            "SELECT id, term, sequence, digest, ends, store, last_break, taken_at, entries, size "
             "FROM versions WHERE complete ORDER BY id DESC"
         )
         return [_version_row(row) for row in found]
@@ -357,10 +360,17 @@ class Catalog:
         return taken
 
 
+def _break_of(column: str | None) -> Break | None:
+    if column is None:
+        return None
+    term, sequence, cause = json.loads(column)
+    return Break(Term(term), sequence, break_cause(cause))
+
+
 def _version_row(row: tuple[Any, ...]) -> VersionRow:
-    number, term, sequence, digest, ends, store, taken_at, entries, size = row
+    number, term, sequence, digest, ends, store, last_break, taken_at, entries, size = row
     listed = tuple(End(*end) for end in json.loads(ends))
-    line = Line(Version(Term(term), sequence, digest), listed, store)
+    line = Line(Version(Term(term), sequence, digest), listed, store, _break_of(last_break))
     return VersionRow(number, line, taken_at, entries, size)
 
 
@@ -554,7 +564,7 @@ class Draft:
         self.db = catalog.db
         self.buckets = bytearray(catalog.head_buckets())
         self._head = catalog.head()
-        self._entries, self._size = catalog.head_totals()
+        self.entries, self._size = catalog.head_totals()
         self.number = catalog.new()
         self._touched: set[int] = set()
         self._cached_key: tuple[int, bytes] | None = None
@@ -595,7 +605,7 @@ class Draft:
         bucket = bucket_of(change.root, change.path)
         self._touched.add(bucket)
         self._cached_key = None
-        self._entries += 1
+        self.entries += 1
         self._size += change.size
         self.db.execute(
             "INSERT INTO entries(root, path, parent, kind, mode, uid, gid, size, mtime_ns, target,"
@@ -634,7 +644,7 @@ class Draft:
     def _end(self, row: Row) -> None:
         self._touched.add(bucket_of(row.root, row.path))
         self._cached_key = None
-        self._entries -= 1
+        self.entries -= 1
         self._size -= row.size
         if row.born == self.number:
             self.db.execute("DELETE FROM entries WHERE id = ?", (row.id,))
@@ -726,7 +736,7 @@ class Draft:
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"
         self.db.execute(query, (bytes(self.buckets), self.number))
-        self.catalog.set_line(self.number, line, self._entries, self._size)
+        self.catalog.set_line(self.number, line, self.entries, self._size)
 
 
 class FileDraft:

@@ -6,6 +6,7 @@ Law: nothing here belongs to the process (signals and exit codes are in __main__
 
 import asyncio
 import secrets
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,15 @@ from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import Change
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication.effects import Emit, Matter
-from hadelect.core.replication.events import Advert, Found, Heard, PeerDown, PeerUp, Reloaded
+from hadelect.core.replication.events import (
+    Advert,
+    Found,
+    Heard,
+    PeerDown,
+    PeerUp,
+    Reloaded,
+    Warned,
+)
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
@@ -53,7 +62,7 @@ from hadelect.runtime.reload import Outcome, Reloader
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.threads import in_a_thread
-from hadelect.supervisor.linux import Notifier
+from hadelect.supervisor.linux import Notifier, boot_id
 
 # --- The gRPC servers ---
 #
@@ -199,6 +208,26 @@ def _millis(seconds: float) -> Millis:
     return Millis(round(seconds * 1000))
 
 
+def found_on_disk(store: Store, note_file: NoteFile) -> Found:
+    """What the last run has left for the policy. Raises StoreError."""
+    note, stored = note_file.read(), store.provenance_file.stored
+    record = store.provenance_file.provenance(store.held, store.number)
+    return Found(
+        store.held,
+        note.known,
+        note.age_ms,
+        note.others,
+        store.received,
+        store.number,
+        lag=note.lag,
+        lag_of=note.lag_of,
+        provenance=record,
+        provenance_ms=_millis(time.time() - stored.at),
+        rebooted=(stored.boot if record else note_file.boot()) not in {"", boot_id()},
+        in_use=store.is_in_use(),
+    )
+
+
 # --- The daemon ---
 
 PULSE_SECONDS = 1.0
@@ -313,6 +342,7 @@ class Daemon:
             downloads=self.downloads,
             replica=lambda: self.driver.replica,
             peers=self._peers,
+            alarm=self._alarm,
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
@@ -329,7 +359,7 @@ class Daemon:
     async def start(self) -> None:
         """Listen on the ports and boot the policy. Raises PortError, StoreError."""
         prepared = self._prepared
-        noted = self.note_file.read()
+        found = found_on_disk(self.store, self.note_file)
         self.setup.start()
         ports.add_port(self._port_server, prepared.place, prepared.tls)
         ports.add_socket(self._socket_server, self.config.replication_socket, "HAD_STATE_DIR")
@@ -340,8 +370,6 @@ class Daemon:
         world = World(
             self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
         )
-        held, received = self.store.held, self.store.received
-        found = Found(held, noted.known, noted.age_ms, noted.others, received, self.store.number)
         self.driver.boot(world, found)
         self.note(f"hadelect {__version__}, replication of {self._roots()}")
         for warning in self.config.warnings:
@@ -400,6 +428,10 @@ class Daemon:
     def _on_work_done(self) -> None:
         self.state_view.refresh()
         self.catch_up_task.wake()
+
+    def _alarm(self, texts: tuple[str, ...]) -> None:
+        self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
+        self.driver.submit(Warned("store", texts))
 
     def _roots(self) -> str:
         return ", ".join(str(root) for root in self.spec.roots)

@@ -297,6 +297,10 @@ class Worker:
     def __init__(self, name: str = "store") -> None:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
 
+    def begin(self, work: Callable[[], None]) -> None:
+        """Run `work` in the thread, before all that is asked for later. It must not raise."""
+        self._thread.submit(work)
+
     async def do(self, work: Callable[[], T]) -> T:
         """Run `work` in the thread; return its result or raise its error.
 
@@ -337,6 +341,10 @@ class LockedError(StoreError):
 
 class GoneError(StoreError):
     """The store does not have this version (any more)."""
+
+
+class NoRoomToSaveError(StoreError):
+    """What would be replaced cannot be saved first, so nothing is replaced."""
 
 
 class ParentReplacedError(StoreError):

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from tempfile import TemporaryFile
@@ -24,9 +25,11 @@ from hadelect.core.replication.events import (
     Looked,
     Marked,
     Restored,
+    Saved,
     Snapped,
     Tick,
 )
+from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Line, Replica, continued
 from hadelect.core.vocabulary import Millis, Term
@@ -34,6 +37,7 @@ from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
+    NoRoomToSaveError,
     ParentReplacedError,
     StoreError,
     UnstableError,
@@ -66,7 +70,7 @@ class Core(Protocol):
         self, rules: ReplicationRules, state: Any, event: Event, now: Millis, /
     ) -> Decided: ...
     def wake_at(self, rules: ReplicationRules, state: Any, /) -> Millis: ...
-    def lag_at(self, state: Any, now: Millis, /) -> Millis: ...
+    def lag_at(self, rules: ReplicationRules, state: Any, now: Millis, /) -> Millis: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +113,9 @@ class Driver:
         """The last report, with the current lag. Thread-safe."""
         if self._state is None:
             return self._reported
-        return replace(self._reported, lag_ms=self._core.lag_at(self._state, boottime_ms()))
+        return replace(
+            self._reported, lag_ms=self._core.lag_at(self.rules, self._state, boottime_ms())
+        )
 
     # --- Events ---
 
@@ -188,22 +194,7 @@ class Driver:
         assert self._world is not None
         return self._world
 
-    def look(self, effect: effects.Look) -> None:
-        self._booted_world.files.begin(effect)
-
-    def mark(self, effect: effects.Mark) -> None:
-        self._booted_world.files.begin(effect)
-
-    def snapshot(self, effect: effects.Snapshot) -> None:
-        self._booted_world.files.begin(effect)
-
-    def fetch(self, effect: effects.Fetch) -> None:
-        self._booted_world.files.begin(effect)
-
-    def install(self, effect: effects.Install) -> None:
-        self._booted_world.files.begin(effect)
-
-    def restore(self, effect: effects.Restore) -> None:
+    def begin(self, effect: effects.Work) -> None:
         self._booted_world.files.begin(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
@@ -226,6 +217,9 @@ class Driver:
         waiting = self._commands.get(effect.id)
         if waiting is not None and not waiting.done():
             waiting.set_result(effect)
+
+    def persist(self, effect: effects.Persist) -> None:
+        self._booted_world.files.persist(effect.provenance)
 
     def note(self, effect: effects.Note) -> None:
         self._booted_world.note_file.keep(effect)
@@ -345,6 +339,7 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
     (EmptyStateError, Failure.EMPTY),
     (LockedError, Failure.LOCKED),
     (GoneError, Failure.GONE),
+    (NoRoomToSaveError, Failure.NO_ROOM_TO_SAVE),
     (PeerError, Failure.PEER),
     (Refused, Failure.PEER),
     (CommandFailed, Failure.UNSTABLE),
@@ -389,6 +384,18 @@ class FileWork:
         """Cancel a transfer, but after its first step: an unstarted task would not answer."""
         if task := self._running.get(effect.id):
             asyncio.get_running_loop().call_soon(task.cancel)
+
+    def persist(self, record: Provenance) -> None:
+        """The store's thread does one thing after the other, so no later work overtakes this."""
+        tools, loop = self._tools, asyncio.get_running_loop()
+
+        def write() -> None:
+            try:
+                tools.store.persist(record)
+            except StoreError as error:
+                loop.call_soon_threadsafe(tools.warn, str(error))
+
+        tools.worker.begin(write)
 
     def waive(self) -> None:
         """Blocks, because the start is allowed right afterwards."""
@@ -446,10 +453,19 @@ class FileWork:
     async def _look(self, effect: effects.Look) -> Event:
         store = self._tools.store
         self._tools.trigger.begin()
-        looked = await self._tools.worker.do(store.look)
-        self._warn(looked.warnings)
-        empty = "all that the state held is gone" if looked.empty else ""
-        return Looked(effect.id, dirty=looked.dirty, missing=looked.missing or empty)
+
+        def look() -> Looked:
+            in_use, found = store.is_in_use(), store.look(exact=effect.exact)
+            missing = found.missing or ("all that the state held is gone" if found.empty else "")
+            changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
+            changed_ms = Millis(round(changed * 1000))
+            return Looked(
+                effect.id, found.dirty, missing, in_use, found.other_directory, changed_ms
+            )
+
+        looked = await self._tools.worker.do(look)
+        self._warn(store.warnings)
+        return looked
 
     async def _mark(self, effect: effects.Mark) -> Event:
         line_of = self._next(effect)
@@ -462,20 +478,22 @@ class FileWork:
         tools.trigger.begin()
         began = asyncio.get_running_loop().time()
 
-        def snapshot() -> Line | None:
-            return tools.store.snapshot(
+        def snapshot() -> tuple[bool, Line | None]:
+            return tools.store.is_in_use(), tools.store.snapshot(
                 self._next(effect),
                 exact=effect.full,
                 accept_empty=effect.empty,
+                gap=effect.gap,
+                unsaved=effect.unsaved,
             )
 
         try:
-            line = await tools.worker.do(snapshot)
+            in_use, line = await tools.worker.do(snapshot)
         finally:
             if not effect.full:  # Full snapshots are rare and need no pause.
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
-        return Snapped(effect.id, line)
+        return Snapped(effect.id, line, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
         try:
@@ -488,22 +506,32 @@ class FileWork:
         return Fetched(effect.id)
 
     async def _install(self, effect: effects.Install) -> Event:
-        tools = self._tools
-        async with tools.trigger.paused():
-            aside = await tools.worker.do(lambda: tools.store.install(effect.line, effect.aside))
-        if aside is not None:
-            tools.metrics.kept_aside()
-        return Installed(effect.id, str(aside or ""))
+        store = self._tools.store
+
+        def install() -> None:
+            store.install(effect.line, effect.save_live, effect.save_held, unsaved=effect.unsaved)
+
+        async with self._tools.trigger.paused():
+            await self._tools.worker.do(install)
+        return Installed(effect.id, self._saved())
 
     async def _restore(self, effect: effects.Restore) -> Event:
-        tools = self._tools
+        store, source = self._tools.store, effect.source
 
         def restore() -> Line:
-            return tools.store.restore(effect.version, self._next(effect))
+            if source is None:
+                return store.adopt(self._next(effect), unsaved=effect.unsaved)
+            return store.restore(source, self._next(effect), unsaved=effect.unsaved)
 
-        async with tools.trigger.paused():
-            line = await tools.worker.do(restore)
-        return Restored(effect.id, line)
+        async with self._tools.trigger.paused():
+            line = await self._tools.worker.do(restore)
+        return Restored(effect.id, line, self._saved())
+
+    def _saved(self) -> tuple[Saved, ...]:
+        copies = self._tools.store.just_saved
+        for _ in copies:
+            self._tools.metrics.kept_aside()
+        return tuple([Saved(copy.name, copy.because, copy.alarms) for copy in copies])
 
     def _next(self, effect: effects.Mark | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._tools.store.number

@@ -13,9 +13,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
+import msgspec
+
+from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS
-from hadelect.core.versions import Version
+from hadelect.core.replication.records import LagRecord, shifted
+from hadelect.core.versions import End, Version
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.disk import NewerError, Worker, check_format
 from hadelect.runtime.clock import boottime_ms, wall_clock
@@ -44,7 +48,7 @@ class JsonFile:
         self._waiting: list[Any] = []  # One at most.
         self._writing: asyncio.Task[None] | None = None
 
-    def read(self, parse: Callable[[Any], T]) -> T | None:
+    def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
         """None if the file is missing or unreadable. Raises NewerError."""
         try:
             content = json.loads(self._path.read_bytes())
@@ -53,7 +57,8 @@ class JsonFile:
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError, IndexError) as error:
-            self._warn(f"{self._path} cannot be read ({error}); it is written anew")
+            if not quietly:
+                self._warn(f"{self._path} cannot be read ({error}); it is written anew")
             return None
 
     def write(self, content: Any) -> None:
@@ -105,8 +110,12 @@ class NoteFile:
         self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """The note, with its age brought up to date. Raises NewerError."""
+        """The note, with its ages brought up to date. Raises NewerError."""
         return self._file.read(take_note) or NOTHING
+
+    def boot(self) -> str:
+        """The boot in which it was written; empty if that is not known. Raises NewerError."""
+        return self._file.read(lambda content: str(content["boot"]), quietly=True) or ""
 
     def keep(self, note: Note) -> None:
         self._file.write(put_note(note))
@@ -126,6 +135,8 @@ def put_note(note: Note) -> dict[str, Any]:
         "known": [known.term, known.sequence, known.digest] if known else None,
         "age_ms": note.age_ms,
         "others": note.others,
+        "lag": msgspec.to_builtins(note.lag),
+        "lag_of": note.lag_of,
         "at_ms": wall_ms(),
         "boot": boot_id(),
         "uptime_ms": boottime_ms(),
@@ -139,7 +150,11 @@ def take_note(content: Any) -> Note:
     if content.get("boot") == boot_id():
         since_ms = boottime_ms() - int(content["uptime_ms"])
     age = content["age_ms"] + since_ms if since_ms >= 0 else UNKNOWN_MS
-    return Note(version, Millis(min(age, UNKNOWN_MS)), Term(content["others"]))
+    note = Note(version, Millis(min(age, UNKNOWN_MS)), Term(content["others"]))
+    if content.get("lag") is None or since_ms < 0:  # Earlier releases noted only the age.
+        return note
+    lag = shifted(msgspec.convert(content["lag"], LagRecord), -since_ms)
+    return replace(note, lag=lag, lag_of=msgspec.convert(content["lag_of"], End | None))
 
 
 # --- replication.unsaid: messages for people that no HAD was there to receive ---

@@ -17,7 +17,7 @@ import grpc
 from hadelect.core.replication import effects
 from hadelect.core.replication.events import Event, Flush, HadGone, Prepare, Told, Unwanted
 from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Name, Term
+from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.json_files import UnsentMessages
 from hadelect.replication.wire import PROTOCOL, Members, parsed, take_daemons
@@ -164,7 +164,8 @@ def event_of(message: pb.FromHad) -> Event | None:
             told = message.told
             leader = Name(text(told.leader, "leader")) if told.leader else None
             term = Term(number(told.term, "term"))
-            return Told(leader, term, leads=told.leads, started=told.started)
+            since = Millis(number(told.since, "since")) if told.since else None
+            return Told(leader, term, told.leads, told.started, told.stopped, since)
         case "prepare":
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None

@@ -285,8 +285,15 @@ def has_content(tree: Tree) -> bool:
 class Snapshot:
     """Collects the live files into a draft. The caller owns the transaction."""
 
-    def __init__(self, parts: StoreParts, early_copies: EarlyCopies | None = None) -> None:
-        """`early_copies`: receives large new files while they are read."""
+    def __init__(
+        self,
+        parts: StoreParts,
+        early_copies: EarlyCopies | None = None,
+        trees: list[Tree] | None = None,
+    ) -> None:
+        """`early_copies`: receives large new files while they are read. `trees`: a saved copy's,
+        in place of the live ones.
+        """
         self.parts = parts
         for root in parts.roots:
             for why, remedy in never(root.path):
@@ -296,7 +303,7 @@ class Snapshot:
         self.held = parts.catalog.version_of(self.side)
         if parts.catalog.version_of(1 - self.side) > self.held:  # Received, not installed.
             self.draft.back_to(self.held)
-        self.trees = [root.live for root in parts.roots]
+        self.trees = trees or [root.live for root in parts.roots]
         self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.draft, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
@@ -378,11 +385,6 @@ class Snapshot:
         found = self._found(spots)
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
-    def adds(self) -> bool:
-        """Whether an entry was added or changed; deletions do not count."""
-        found = (one for one in self._found(PathsToCheck()) if one.stat is not None)
-        return any(self._collector.collect(one) for one in found)
-
     def missing_root(self) -> str:
         """A message if a root of the held version is missing, else ""."""
         for index, tree in enumerate(self.trees):
@@ -446,14 +448,22 @@ class SnapshotResult:
     shadow: Shadow | None = None  # To be patched to this version.
 
 
-def take_snapshot(
-    parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
-) -> SnapshotResult:
-    """See Store.snapshot. Raises OSError too."""
+@dataclass(frozen=True, slots=True)
+class Order:
+    """See Store.snapshot."""
+
+    name: Callable[[Draft], Line]  # Called when the draft is stable, before the shadow changes.
+    exact: bool
+    accept_empty: bool
+    always: bool = False  # Make a version even if nothing has changed.
+
+
+def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
+    """Raises as Store.snapshot, and OSError."""
     parts.touched.close()  # Only a receiver needs these watches.
     try:
         for _ in range(ATTEMPTS):
-            taken = _attempt(parts, line_of, exact=exact, accept_empty=accept_empty)
+            taken = _attempt(parts, order)
             if taken is not None:
                 parts.written.reset(taken.again)
                 return taken
@@ -465,15 +475,13 @@ def take_snapshot(
     )
 
 
-def _attempt(
-    parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
-) -> SnapshotResult | None:
+def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     """None: a block changed between the look and the copy."""
     parts.reader.forget()
     held = parts.catalog.version(parts.catalog.live_number)
     parts.early_copies.reset(held.size if held is not None else 0)
     with parts.catalog.transaction():
-        drafted = _make_draft(parts, line_of, exact=exact, accept_empty=accept_empty)
+        drafted = _make_draft(parts, order)
     shadow = drafted.shadow
     if shadow is None:
         return drafted
@@ -488,27 +496,30 @@ def _attempt(
     return drafted
 
 
-def _make_draft(
-    parts: StoreParts, line_of: LineOf, *, exact: bool, accept_empty: bool
-) -> SnapshotResult:
+def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     """Make a stable draft and prepare the shadow for it."""
     snapshot = Snapshot(parts, parts.early_copies)
     draft = snapshot.draft
     held = parts.catalog.version(snapshot.held)
     written = parts.written.since_version()
     notified = frozenset(written or ())
-    where = PathsToCheck(exact=exact, notified=notified)
-    if written is not EVERYWHERE and not exact and held is not None and not is_small(held.entries):
+    where = PathsToCheck(exact=order.exact, notified=notified)
+    if (
+        written is not EVERYWHERE
+        and not order.exact
+        and held is not None
+        and not is_small(held.entries)
+    ):
         where = PathsToCheck(tuple(sorted(written)), notified=notified)
     changed = snapshot.settle(where)
     digest = draft.digest()
     same = held is not None and digest == held.line.version.digest and not draft.retimed
-    if held is not None and (not changed or same):
+    if held is not None and (not changed or same) and not order.always:
         parts.catalog.erase(draft.number)
         return snapshot.result(None)
-    if not accept_empty:
+    if not order.accept_empty:
         snapshot.refuse_empty()
-    line = line_of(digest)
+    line = order.name(draft)
     draft.set_line(line)
     shadow = Shadow(parts.catalog, parts.roots, draft.number)
     if where.spots is EVERYWHERE:

@@ -20,7 +20,7 @@ from hadelect.replication.disk import StoreError, Worker, store_errors
 from hadelect.replication.driver import Driver
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.manifest import EntryChange
-from hadelect.replication.switch import AsideCopy
+from hadelect.replication.saved_copies import SavedCopy
 from hadelect.replication.transfer import Downloads, next_batch
 from hadelect.replication.version_store import KeptVersion, Store
 from hadelect.replication.wire import weight
@@ -51,6 +51,9 @@ class StateSources:
     downloads: Downloads
     replica: Callable[[], Replica]
     peers: Callable[[], Sequence[PeerView]]
+    alarm: Callable[
+        [tuple[str, ...]], None
+    ]  # Takes all warnings about the store, when they change.
 
 
 class StateView:
@@ -59,8 +62,9 @@ class StateView:
     def __init__(self, sources: StateSources) -> None:
         self._sources = sources
         self._versions: Sequence[KeptVersion] = ()
-        self.asides: Sequence[AsideCopy] = ()
+        self.asides: Sequence[SavedCopy] = ()
         self.warnings: tuple[str, ...] = ()
+        self._alarms: tuple[str, ...] = ()
         self._looking: asyncio.Task[None] | None = None
         self._again = False
         self._closed = False
@@ -92,14 +96,24 @@ class StateView:
             try:
                 with store_errors("the store"):
                     found = await self._sources.worker.do(
-                        lambda: (store.versions(), store.asides())
+                        lambda: (store.versions(), store.saved_copies())
                     )
             except StoreError as error:
                 self.warnings = (str(error),)
                 continue
             self._versions, self.asides = found
             self.warnings = store.warnings
+            self._raise_alarms()
         self.touch()
+
+    def _raise_alarms(self) -> None:
+        sources = self._sources
+        alarms = [saved_copy_warning(copy) for copy in self.asides if copy.alarms]
+        if sources.store.provenance_file.is_away_from_home:
+            alarms.insert(0, directory_warning(sources.roots))
+        if tuple(alarms) != self._alarms:
+            self._alarms = tuple(alarms)
+            sources.alarm(self._alarms)
 
     def touch(self) -> None:
         """Wake the followers: the view has changed."""
@@ -148,6 +162,22 @@ class StateView:
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
+def saved_copy_warning(copy: SavedCopy) -> str:
+    return (
+        f"saved copy {copy.name} may hold what the state has lost ({copy.because}): on this member,"
+        f" stop the scheduler and run `hadelect state restore {copy.name} --reason WHY`, or run"
+        f" `hadelect state forget {copy.name}`"
+    )
+
+
+def directory_warning(roots: Sequence[Path]) -> str:
+    above = ", ".join(dict.fromkeys(str(root.parent) for root in roots))
+    return (
+        f"{above} is another directory than before: mount the disk of the state, or run"
+        " `hadelect state accept --accept-directory --reason WHY` on this member"
+    )
+
+
 def put_kept(version: KeptVersion) -> pb.KeptVersion:
     return pb.KeptVersion(
         version=put_version(version.line.version),
@@ -158,9 +188,13 @@ def put_kept(version: KeptVersion) -> pb.KeptVersion:
     )
 
 
-def put_aside(one: AsideCopy) -> pb.KeptAside:
+def put_aside(one: SavedCopy) -> pb.KeptAside:
     return pb.KeptAside(
-        name=one.name, path=str(one.path), because=one.because, taken_at=utc_text(one.taken_at)
+        name=one.name,
+        path=str(one.path),
+        because=one.because,
+        taken_at=utc_text(one.taken_at),
+        concern=one.concern.value,
     )
 
 
@@ -249,25 +283,48 @@ class StateService(StateServicer):
         await _require_socket(context)
         if not request.reason.strip():
             return pb.OrderReply(ok=False, text="say --reason why")
-        because = reason(request.reason, request.operator)
         try:
-            version = await self._version(request.version)
+            source = await self._source(request.version)
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
-        answer = await self._driver.ask(lambda number: AskRestore(number, version, because))
+        return await self._restore(source, reason(request.reason, request.operator))
+
+    async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        if not request.reason.strip():
+            return pb.OrderReply(ok=False, text="say --reason why")
+        return await self._restore(None, reason(request.reason, request.operator))
+
+    async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
+        answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
+        await self._view.refreshed()
         return pb.OrderReply(ok=answer.ok, text=answer.text)
 
     async def Accept(self, request: pb.AcceptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
-        loss = request.what == pb.ACCEPTANCE_LOSS
-        empty = request.what == pb.ACCEPTANCE_EMPTY_STATE
-        if not request.reason.strip() or not (loss or empty):
+        what = request.what
+        loss, empty = what == pb.ACCEPTANCE_LOSS, what == pb.ACCEPTANCE_EMPTY_STATE
+        unsaved, directory = what == pb.ACCEPTANCE_UNSAVED, what == pb.ACCEPTANCE_DIRECTORY
+        if not request.reason.strip() or not (loss or empty or unsaved or directory):
             return pb.OrderReply(ok=False, text="say what is accepted, and --reason why")
         because = reason(request.reason, request.operator)
+        if directory:
+            return await self._accept_directory(because)
         answer = await self._driver.ask(
-            lambda number: Accept(number, because, loss=loss, empty=empty)
+            lambda number: Accept(number, because, loss, empty, unsaved)
         )
         return pb.OrderReply(ok=answer.ok, text=answer.text)
+
+    async def _accept_directory(self, because: str) -> pb.OrderReply:
+        try:
+            with store_errors("the provenance of STATE_FILE"):
+                await self._worker.do(self._store.provenance_file.accept_directory)
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        text = f"the state belongs in the directory where it is now: {because}"
+        self._log(text)
+        await self._view.refreshed()
+        return pb.OrderReply(ok=True, text=text)
 
     async def Forget(self, request: pb.ForgetRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
@@ -276,9 +333,20 @@ class StateService(StateServicer):
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         because = reason(request.reason, request.operator)
-        self._log(f"the copy kept aside as {printable(request.aside)} is deleted: {because}")
+        self._log(f"the saved copy {printable(request.aside)} is deleted: {because}")
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
+
+    async def _source(self, said: str) -> Version | str:
+        """A kept version, else a saved copy. Raises StoreError."""
+        try:
+            return await self._version(said)
+        except StoreError as no_version:
+            try:
+                return (await self._worker.do(lambda: self._store.saved_copy(said))).name
+            except StoreError:
+                saved = ", ".join(copy.name for copy in self._view.asides) or "none"
+                raise StoreError(f"{no_version}; saved copies: {saved}") from None
 
     async def _version(self, said: str) -> Version:
         """Raises StoreError."""

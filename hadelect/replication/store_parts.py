@@ -4,8 +4,9 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 
 from hadelect.core.frozen import dataclass
+from hadelect.core.versions import BreakCause
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.catalog import Catalog, Row, Rows
+from hadelect.replication.catalog import Catalog, Row, Rows, VersionRow
 from hadelect.replication.file_tree import Root
 from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.manifest import DIGEST, BlockRef, digests_of
@@ -39,6 +40,23 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
     return {number for number, _ in kept}
 
 
+def chosen(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
+    """As retained(); but for a day after a restore, all versions stay that were there before it.
+
+    So an operator can try one after the other.
+    """
+    restores = [one.id for one in versions if _is_restore(one) and abs(now - one.taken_at) < LONG]
+    first = min(restores, default=0)
+    later = [(one.id, one.taken_at) for one in versions if one.id >= first]
+    return retained(later, keep, now) | {one.id for one in versions if one.id <= first}
+
+
+def _is_restore(version: VersionRow) -> bool:
+    last = version.line.last_break
+    is_break = last is not None and last.place == version.line.version.place
+    return is_break and last is not None and last.cause is BreakCause.RESTORED
+
+
 # --- The parts ---
 
 MIN_KEPT_SECONDS = 10.0  # Seconds.
@@ -63,16 +81,17 @@ class StoreParts:
             self.catalog.erase(number)
 
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
-        """Drop the versions that retained() does not keep.
+        """Drop the versions that chosen() does not keep.
 
         A version stays if it is pinned, on one of the two sides, or so young that a peer may be
         about to request it.
         """
         now = time.time()
-        taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
+        versions = self.catalog.versions()
+        taken = [(version.id, version.taken_at) for version in versions]
         young = {number for number, at in taken if abs(now - at) < MIN_KEPT_SECONDS}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
-        wanted = {*retained(taken, keep, now), *young, *pinned, *sides}
+        wanted = {*chosen(versions, keep, now), *young, *pinned, *sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return

@@ -1,24 +1,27 @@
-"""Replaces the live files by a received, restored or repaired version, and keeps copies aside."""
+"""Replaces the live files by a received, restored or repaired version."""
 
 import contextlib
 import fcntl
 import json
 import os
 import stat
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.core.versions import Line
 from hadelect.replication import disk
+from hadelect.replication.blocks import OpenFile
 from hadelect.replication.catalog import Catalog, Draft, Row, Rows, VersionRow
-from hadelect.replication.disk import GoneError, LockedError, NewerError, StoreError, check_format
-from hadelect.replication.file_tree import Root, Tree, kind_of, signature
-from hadelect.replication.manifest import DIGEST, BlockRef, Kind
+from hadelect.replication.disk import (
+    EmptyStateError,
+    GoneError,
+    LockedError,
+)
+from hadelect.replication.file_tree import Root, Tree, signature
+from hadelect.replication.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
 from hadelect.replication.shadow import Fill, Shadow
-from hadelect.replication.snapshot import LineOf
+from hadelect.replication.snapshot import LineOf, PathsToCheck, Snapshot, has_content
 from hadelect.replication.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
@@ -49,6 +52,15 @@ def exclusive_lock(path: Path) -> Iterator[None]:
         yield
     finally:
         os.close(fd)
+
+
+def is_locked(path: Path) -> bool:
+    """Whether a controllee runs."""
+    try:
+        with exclusive_lock(path):
+            return False
+    except LockedError:
+        return True
 
 
 def _inode(tree: Tree) -> int | None:
@@ -184,7 +196,25 @@ def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line
         line = line_of(draft.digest())
         draft.set_line(line)
         shadow = _prepare_shadow(parts, draft.number)
-    _patch_and_switch(parts, shadow, old.id)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
+    return line
+
+
+def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line:
+    """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
+    if not any(has_content(tree) for tree in trees):
+        raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
+    try:
+        with parts.catalog.transaction():
+            snapshot = Snapshot(parts, trees=trees)
+            snapshot.collect(PathsToCheck(exact=True))
+            line = line_of(snapshot.draft.digest())
+            snapshot.draft.set_line(line)
+            shadow = _prepare_shadow(parts, snapshot.draft.number)
+    finally:
+        parts.block_cache.close()
+    with contextlib.closing(OpenFile()) as file:
+        _patch_and_switch(parts, shadow, _blocks_in(trees, file))
     return line
 
 
@@ -200,7 +230,7 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
             parts.abandon(number)
     with parts.catalog.transaction():
         shadow = _prepare_shadow(parts, held.id)
-    _patch_and_switch(parts, shadow, held.id)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id))
 
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
@@ -211,8 +241,8 @@ def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     return shadow
 
 
-def _patch_and_switch(parts: StoreParts, shadow: Shadow, source: int) -> None:
-    shadow.patch(_blocks_of(parts, source))
+def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
+    shadow.patch(fill)
     switch = Switch(parts.catalog, parts.roots)
     with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
         shadow.finish()
@@ -231,134 +261,12 @@ def _blocks_of(parts: StoreParts, source: int) -> Fill:
     return fill
 
 
-# --- Copies kept aside ---
-#
-# Copies of state that was replaced and has writes of its own: plain files below aside/.
-#
-# They are for operators, and only an operator deletes them.
-#
-#     aside/7.42/why.json      what it is
-#     aside/7.42/0.job_queue   the first of STATE_FILE, as it was
-#
-# Law 1: a copy that has its final name is whole and on disk.
+def _blocks_in(trees: list[Tree], file: OpenFile) -> Fill:
+    def fill(row: Row, first: int, wanted: bytes, _: int) -> Iterator[tuple[int, bytes]]:
+        tree, ref = trees[row.root], BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
+        data = file.read(tree, row.path, first * BLOCK, length_of(ref, row.size))
+        if digests_of(data) != wanted:
+            raise GoneError(f"{disk.printable(tree.full_path(row.path))} changed while it was read")
+        yield first, data
 
-WHY = "why.json"
-ASIDE_FORMAT = 1  # Of why.json. A file without `format` has format 1.
-PARTIAL = ".partial"
-COPY_BYTES = 1 << 20
-
-
-@dataclass(frozen=True, slots=True)
-class AsideCopy:
-    """A copy of live files that were replaced by a version without their changes."""
-
-    name: str  # "7.42", "7.42-2", "none"; what `hadelect state forget` takes.
-    path: Path
-    because: str
-    taken_at: float
-
-
-class AsideCopies:
-    def __init__(self, directory: Path) -> None:
-        """Removes a copy that was interrupted."""
-        directory.mkdir(mode=0o700, exist_ok=True)
-        self.path = directory
-        self._fd = os.open(directory, disk.DIRECTORY)
-        disk.remove_tree(self._fd, PARTIAL.encode())
-
-    def close(self) -> None:
-        os.close(self._fd)
-
-    def keep(self, version: str, roots: list[Root], because: str) -> Path:
-        """Copy the live files aside and return the directory. Raises OSError."""
-        disk.remove_tree(self._fd, PARTIAL.encode())
-        disk.make_directory(self._fd, PARTIAL.encode())
-        fd = disk.open_directory(self._fd, PARTIAL.encode())
-        try:
-            for index, root in enumerate(roots):
-                _copy_entry(root.live.top.directory, root.live.top.name, fd, b"%d." % index)
-            why = {"format": ASIDE_FORMAT, "because": because, "taken_at": time.time()}
-            written = disk.create(fd, WHY.encode())
-            try:
-                disk.write(written, json.dumps(why).encode(), 0)
-            finally:
-                os.close(written)
-            disk.sync_all(fd)
-        finally:
-            os.close(fd)
-        name = self._free_name(version)
-        disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
-        disk.sync(self._fd)
-        return self.path / name
-
-    def _free_name(self, version: str) -> str:
-        name, again = version, 1
-        while (self.path / name).exists():
-            again += 1
-            name = f"{version}-{again}"
-        return name
-
-    def all(self) -> list[AsideCopy]:
-        """Oldest first."""
-        found = []
-        for path in self.path.iterdir():
-            if path.name == PARTIAL:
-                continue
-            try:
-                why = json.loads((path / WHY).read_text())
-                check_format(path / WHY, why, ASIDE_FORMAT)
-                because, taken_at = str(why["because"]), float(why["taken_at"])
-            except NewerError as error:
-                because, taken_at = str(error), path.lstat().st_mtime
-            except (OSError, ValueError, KeyError, TypeError):
-                because, taken_at = f"{WHY} cannot be read", path.lstat().st_mtime
-            found.append(AsideCopy(path.name, path, because, taken_at))
-        return sorted(found, key=lambda aside: (aside.taken_at, aside.name))
-
-    def forget(self, name: str) -> None:
-        if name not in {aside.name for aside in self.all()}:
-            raise StoreError(f"there is no copy {name!r} aside: see `hadelect state list`")
-        disk.remove_tree(self._fd, PARTIAL.encode())
-        disk.move(self._fd, os.fsencode(name), PARTIAL.encode())
-        disk.sync(self._fd)
-        disk.remove_tree(self._fd, PARTIAL.encode())
-
-
-def _copy_entry(source: int, name: bytes, target: int, prefix: bytes = b"") -> None:
-    """Copy a file, link or directory tree. Missing entries and other kinds are skipped."""
-    try:
-        found = os.stat(name, dir_fd=source, follow_symlinks=False)
-    except FileNotFoundError:
-        return
-    new = prefix + name
-    if kind_of(found) is None:
-        return
-    if stat.S_ISLNK(found.st_mode):
-        disk.make_link(target, new, os.fsencode(os.readlink(name, dir_fd=source)))
-        disk.set_link_owner(target, new, found.st_uid, found.st_gid)
-        return
-    if stat.S_ISDIR(found.st_mode):
-        disk.make_directory(target, new)
-        made, read = disk.open_directory(target, new), disk.open_directory(source, name)
-    else:
-        made, read = disk.create(target, new), os.open(name, disk.READ, dir_fd=source)
-    try:
-        if stat.S_ISDIR(found.st_mode):
-            for child in os.listdir(read):  # noqa: PTH208 - of a descriptor
-                _copy_entry(read, os.fsencode(child), made)
-        else:
-            _copy_content(read, made)
-        disk.set_mode(made, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
-        disk.set_time(made, found.st_mtime_ns)
-    finally:
-        os.close(made)
-        os.close(read)
-
-
-def _copy_content(read: int, made: int) -> None:
-    at = 0
-    if disk.clone(read, made, 0, 0):
-        return
-    while data := os.pread(read, COPY_BYTES, at):
-        disk.write(made, data, at)
-        at += len(data)
+    return fill

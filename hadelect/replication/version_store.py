@@ -17,17 +17,23 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
 from hadelect.core.frozen import dataclass, replace
-from hadelect.core.versions import Line, Version, contains, newer
+from hadelect.core.replication.effects import Save
+from hadelect.core.replication.records import Provenance
+from hadelect.core.replication.saving import before_break
+from hadelect.core.versions import BreakCause, Line, Version, as_break, continues, newer
+from hadelect.replication import damage
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
 from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
+    LockedError,
     ParentReplacedError,
     StoreError,
     store_errors,
@@ -36,21 +42,31 @@ from hadelect.replication.file_tree import Root
 from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.incoming import IncomingVersion
 from hadelect.replication.manifest import DIGEST, PART, BlockRef, EntryChange, Kind, Refused
+from hadelect.replication.provenance_file import ProvenanceFile
+from hadelect.replication.saved_copies import SavedCopies, SavedCopy
+from hadelect.replication.saver import Saver
 from hadelect.replication.shadow import RotCheck
-from hadelect.replication.snapshot import LineOf, PathsToCheck, Snapshot, take_snapshot
+from hadelect.replication.snapshot import (
+    LineOf,
+    Order,
+    PathsToCheck,
+    Snapshot,
+    has_content,
+    take_snapshot,
+)
 from hadelect.replication.store_parts import (
     CatchUp,
     StoreParts,
+    chosen,
     is_behind,
     recover_catch_up,
-    retained,
 )
 from hadelect.replication.switch import (
-    AsideCopies,
-    AsideCopy,
     Switch,
     exclusive_lock,
+    is_locked,
     repair_version,
+    restore_files,
     restore_version,
 )
 from hadelect.supervisor import state_lock
@@ -72,6 +88,7 @@ class Comparison:
     missing: str = ""  # A message if a root of the held version is missing.
     empty: bool = False  # The held version has content, the live files have none.
     warnings: tuple[str, ...] = ()  # Sockets, devices, ... that are left out; one sentence each.
+    other_directory: bool = False  # They differ, and are not where the held version was.
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,7 +319,9 @@ class Store:
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
         self.obstacle = lambda _: ""
-        self._asides = AsideCopies(directory / "aside")
+        self.provenance_file = ProvenanceFile(directory, parts.roots)
+        self._copies = SavedCopies(directory / "aside", parts.roots)
+        self._saver = Saver(parts, self._copies)
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
@@ -310,12 +329,14 @@ class Store:
         self.expected_files = ExpectedFiles(parts, options.lock)
         self._read_held()
         self.expected_files.write(seen=False)
+        if not self.provenance_file.stored.directory:  # An earlier release has not said.
+            self._note_directory()
 
     def close(self) -> None:
         with contextlib.suppress(StoreError):  # The next open() recovers.
             self._end_unfinished_work()
         self.read_only.close()
-        self._asides.close()
+        self._copies.close()
         self._parts.close()
         os.close(self._lock)
 
@@ -327,7 +348,7 @@ class Store:
     def _end_unfinished_work(self, *, shadow: bool = True) -> None:
         """Finish or abandon interrupted work. `shadow`: stop a running catch-up too.
 
-        Raises HiddenError if our open directories are no longer those of STATE_FILE.
+        Raises ParentReplacedError if our open directories are no longer those of STATE_FILE.
         """
         with store_errors("STATE_FILE"):
             if hidden := [
@@ -363,7 +384,29 @@ class Store:
         """Drop the versions that are no longer kept. `seen`: the live files match the new one."""
         self._read_held()
         self.expected_files.write(seen=seen)
+        if seen:
+            self._note_directory()
         self._parts.prune(self.keep, tuple(self.read_only.pins))
+
+    def _note_directory(self, *, for_good: bool = False) -> None:
+        """If that fails, the next run takes the files for another directory's, and saves them."""
+        if self.held is not None:
+            with contextlib.suppress(OSError):
+                self.provenance_file.held_is_here(for_good=for_good)
+
+    def persist(self, record: Provenance) -> None:
+        with store_errors("the provenance of STATE_FILE"):
+            self.provenance_file.keep(record, self.held)
+
+    def is_in_use(self) -> bool:
+        """Whether a controllee runs on the live files."""
+        with store_errors(self._options.lock):
+            return is_locked(self._options.lock)
+
+    def last_changed(self) -> float:
+        """When anybody changed the live files last; time.time()."""
+        with store_errors("STATE_FILE"):
+            return damage.last_changed(self._parts.roots)
 
     def look(self, *, exact: bool = False) -> Comparison:
         """Compare the live files with the held version. An unchanged entry costs one stat().
@@ -385,24 +428,64 @@ class Store:
             catalog.erase(snapshot.draft.number)
         if not dirty and not missing:
             self.expected_files.write()
-        return Comparison(dirty, missing, empty, self.warnings)
+            self._note_directory()
+        elsewhere = dirty and self.provenance_file.is_other_directory
+        return Comparison(dirty, missing, empty, self.warnings, elsewhere)
 
     def snapshot(
-        self, line_of: LineOf, *, exact: bool = False, accept_empty: bool = False
+        self,
+        line_of: LineOf,
+        *,
+        exact: bool = False,
+        accept_empty: bool = False,
+        gap: BreakCause | None = None,
+        unsaved: bool = False,
     ) -> Line | None:
         """Take a consistent snapshot of the live files, as the version that `line_of` names.
 
         Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
-        `line_of`, if nothing has changed; mark() makes a version in that case. Raises
-        UnstableError, and EmptyStateError unless `accept_empty`.
+        `line_of`, if nothing has changed; mark() makes a version in that case. `gap` and `unsaved`
+        are as in the policy's Snapshot. Raises UnstableError, NoRoomToSaveError, and
+        EmptyStateError unless `accept_empty`.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
-        with store_errors("STATE_FILE or its shadow"):
-            taken = take_snapshot(self._parts, line_of, exact=exact, accept_empty=accept_empty)
-            self.warnings = taken.warnings
-            self._after_new_version()
+        with store_errors("STATE_FILE or its shadow"), self._saver.piece_of_work(waived=unsaved):
+            if gap is BreakCause.POWER_CUT:
+                with contextlib.suppress(LockedError), exclusive_lock(self._options.lock):
+                    damage.refill_emptied(self._parts)
+            order = Order(lambda draft: self._name(draft, line_of, gap), exact, accept_empty)
+            return self._take(order)
+
+    def _take(self, order: Order) -> Line | None:
+        taken = take_snapshot(self._parts, order)
+        self.warnings = taken.warnings
+        self._after_new_version()
         return taken.line
+
+    def _name(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Line:
+        """The line of a stable draft. If it is a break, what it replaces is saved first."""
+        line, catalog = line_of(draft.digest()), self._parts.catalog
+        held = catalog.version(catalog.live_number)
+        if held is None or held.line.version.digest == line.version.digest:
+            return as_break(line, gap if gap is BreakCause.ADOPTED else None)
+        replaced = [held]
+        found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
+        if found is not None and not self._has_alarmed(found[0]):
+            gap, replaced = found[0], [held, found[1]]
+        if gap is not None:
+            for version in replaced:
+                self._saver.version(version, before_break(gap))
+        return as_break(line, gap)
+
+    def _has_alarmed(self, cause: BreakCause) -> bool:
+        """A scheduler whose habits look like an accident must not fill the disk with copies."""
+        last = self.held.last_break if self.held else None
+        return (
+            last is not None
+            and last.cause is cause
+            and any(it.alarms for it in self.saved_copies())
+        )
 
     def mark(self, line_of: LineOf) -> Line:
         """Make a new version with the held content (the first of a term); costs one commit.
@@ -475,12 +558,17 @@ class Store:
             self._incoming = IncomingVersion(self._parts, line, number, self._read_held)
         return self._incoming
 
-    def install(self, line: Line, aside: str = "") -> Path | None:
+    def install(
+        self,
+        line: Line,
+        save_live: Save | None = None,
+        save_held: Save | None = None,
+        *,
+        unsaved: bool = False,
+    ) -> None:
         """Switch the live files to the received version. After LockedError it stays received.
 
-        With a reason in `aside`, the live files are first copied aside, under the same lock.
-        Returns the path of that copy; None if nothing would be lost, as when files were only
-        deleted.
+        What it replaces is saved first, under the same lock, as in the policy's Install.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -490,28 +578,40 @@ class Store:
         with (
             store_errors("STATE_FILE"),
             exclusive_lock(self._options.lock),
-            self._replaced(aside, line) as kept,
+            self._saver.piece_of_work(waived=unsaved),
         ):
+            self._save(line, save_live, save_held)
             if line == self.received:
                 switch = Switch(self._parts.catalog, self._parts.roots)
                 with self._parts.catalog.transaction():
                     plan = switch.plan()
                 switch.carry_out(plan)
-            elif self.look().dirty:
+            elif self.look(exact=save_live is not None).dirty:
                 held = self._parts.catalog.need(line.version)
                 repair_version(self._parts, held)
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
-        return kept
 
-    # --- Old versions and copies kept aside ---
+    def _save(self, line: Line, save_live: Save | None, save_held: Save | None) -> None:
+        """Before a kept or received version replaces the live files."""
+        catalog = self._parts.catalog
+        held, new = catalog.version(catalog.live_number), catalog.need(line.version)
+        held_stays = continues(line, self.held)
+        if held is not None and save_held is not None:
+            is_live = save_live is None and not self.look().dirty
+            held_stays = self._saver.version(held, save_held, is_live=is_live)
+        if save_live is not None:
+            stay = (new.id, catalog.live_number if held_stays else NOTHING)
+            self._saver.live(save_live, others=stay)
+
+    # --- Old versions and saved copies ---
 
     def versions(self) -> list[KeptVersion]:
         """Newest first, without those that are about to be dropped."""
         live = self._parts.catalog.live_number
         taken = self._parts.catalog.versions()
-        kept = retained([(one.id, one.taken_at) for one in taken], self.keep, time.time())
+        kept = chosen(taken, self.keep, time.time())
         return [
             KeptVersion(one.line, one.taken_at, one.entries, one.size, one.id == live)
             for one in taken
@@ -523,62 +623,85 @@ class Store:
         number = self._parts.catalog.need(version).id
         return (change_of(row) for row in self._parts.reader.rows.of(number))
 
-    def restore(self, version: Version, line_of: LineOf) -> Line:
-        """Make the content of an old version live again, as a new version.
+    def restore(self, source: Version | str, line_of: LineOf, *, unsaved: bool = False) -> Line:
+        """Make an old version or a saved copy live again, as a break. What it replaces is saved.
 
-        Raises GoneError, LockedError.
+        Raises GoneError, LockedError, NoRoomToSaveError.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
-        old = self._parts.catalog.need(version)
-        self._parts.written.close()
-        with store_errors("STATE_FILE or its shadow"), exclusive_lock(self._options.lock):
-            because = f"replaced by version {version}, which was restored"
-            with self._replaced(because if self.look().dirty else "", None):
-                line = restore_version(self._parts, old, line_of)
+        parts = self._parts
+        wanted = (
+            self._copies.named(source) if isinstance(source, str) else parts.catalog.need(source)
+        )
+        parts.written.close()
+
+        def name(digest: str) -> Line:
+            return as_break(line_of(digest), BreakCause.RESTORED)
+
+        with (
+            store_errors("STATE_FILE or its shadow"),
+            exclusive_lock(self._options.lock),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
+            self._save_all(before_break(BreakCause.RESTORED))
+            if isinstance(wanted, SavedCopy):
+                with self._copies.trees_of(wanted.path) as trees:
+                    line = restore_files(parts, trees, name)
+            else:
+                line = restore_version(parts, wanted, name)
             self.expected_files.write()
         self._after_new_version()
         return line
 
-    @contextlib.contextmanager
-    def _replaced(self, aside: str, line: Line | None) -> Iterator[Path | None]:
-        """Copy the live files aside, given a reason. Delete the copy if they are not replaced."""
-        kept = self.set_aside(aside) if aside and self._would_be_lost(line) else None
-        try:
-            yield kept
-        except Exception:
-            if kept is not None and self._parts.catalog.get("switching") is None:
-                self._asides.forget(kept.name)
-            raise
+    def _save_all(self, how: Save) -> None:
+        """The held version, and the live files if they have more."""
+        catalog, dirty = self._parts.catalog, self.look(exact=True).dirty
+        held = catalog.version(catalog.live_number)
+        is_saved = held is not None and self._saver.version(held, how, is_live=not dirty)
+        if dirty:
+            self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
 
-    def _would_be_lost(self, line: Line | None) -> bool:
-        """Whether the live files have changes that `line` may lack."""
-        if all(root.live.is_blank() for root in self._parts.roots):
-            return False
-        if self.held is None or not contains(line, self.held):
-            return True
-        with self._parts.catalog.transaction():
-            snapshot = Snapshot(self._parts)
-            adds = snapshot.adds()
-            self._parts.catalog.erase(snapshot.draft.number)
-        return adds
+    def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Line:
+        """Make the live files a version, as a break. The held version is saved.
 
-    def set_aside(self, because: str) -> Path:
-        """Copy the live files as they are to aside/; the copy is on disk when this returns."""
-        name = str(self.held.version) if self.held is not None else "none"
-        with store_errors("aside"):
-            for root in self._parts.roots:
-                root.forget()
-            return self._asides.keep(name, self._parts.roots, because)
+        Raises EmptyStateError, LockedError, NoRoomToSaveError, UnstableError.
+        """
+        self._refuse_obstacle(replaces=False)
+        self._end_unfinished_work()
+        with (
+            store_errors("STATE_FILE or its shadow"),
+            exclusive_lock(self._options.lock),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
+            if not any(has_content(root.live) for root in self._parts.roots):
+                raise EmptyStateError(
+                    "there is nothing to adopt: no file of STATE_FILE has content"
+                )
+            name = partial(self._name, line_of=line_of, gap=BreakCause.ADOPTED)
+            line = self._take(Order(name, exact=True, accept_empty=True, always=True))
+        assert line is not None
+        self._note_directory(for_good=True)
+        return line
 
-    def asides(self) -> list[AsideCopy]:
+    @property
+    def just_saved(self) -> list[SavedCopy]:
+        """What the last piece of work has saved; the live files first."""
+        return self._saver.saved
+
+    def saved_copies(self) -> list[SavedCopy]:
         """Oldest first."""
-        return self._asides.all()
+        return self._copies.all()
+
+    def saved_copy(self, name: str) -> SavedCopy:
+        """By its name or path. Raises StoreError if there is none."""
+        with store_errors(name):
+            return self._copies.named(name)
 
     def forget(self, name: str) -> None:
-        """Delete a kept copy. Raises StoreError if there is none of this name."""
+        """Delete a saved copy. Raises StoreError if there is none of this name."""
         with store_errors(name):
-            self._asides.forget(name)
+            self._copies.forget(name)
 
     def rotten(self) -> list[Path]:
         """The damaged files that were found and repaired since the last call."""

@@ -16,7 +16,7 @@ from hadelect.config.errors import Refused as NoAddress
 from hadelect.config.model import Address
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import ENDS_KEPT, End, Line
+from hadelect.core.versions import ENDS_KEPT, Break, End, Line, break_cause
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
@@ -99,7 +99,12 @@ def put_line(line: Line | None) -> pb.Line | None:
     if line is None:
         return None
     ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in line.ends]
-    return pb.Line(version=put_version(line.version), ends=ends, store=line.store)
+    said = pb.Line(version=put_version(line.version), ends=ends, store=line.store)
+    if last := line.last_break:
+        said.last_break.CopyFrom(
+            pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
+        )
+    return said
 
 
 def take_line(said: pb.Line) -> Line:
@@ -119,7 +124,15 @@ def take_line(said: pb.Line) -> Line:
     places = [(end.term, end.sequence) for end in ends] + [version.place]
     if any(later <= earlier for earlier, later in itertools.pairwise(places)):
         raise ProtocolError("the ends of a line are not in their order")
-    return Line(version, ends, bounded(said.store, "store", MAX_NUMBER))
+    last = take_break(said.last_break) if said.HasField("last_break") else None
+    if last is not None and last.place > version.place:
+        raise ProtocolError("the last break of a line comes after its version")
+    return Line(version, ends, bounded(said.store, "store", MAX_NUMBER), last)
+
+
+def take_break(said: pb.Break) -> Break:
+    term = Term(bounded(said.term, "term", MAX_NUMBER))
+    return Break(term, bounded(said.sequence, "sequence", MAX_NUMBER), break_cause(said.cause))
 
 
 # --- From HAD ---
@@ -228,6 +241,7 @@ def put_advert(advert: Advert) -> bytes:
         idle_ms=advert.idle_ms,
         others=advert.others,
         wrote=advert.wrote,
+        clean=advert.clean,
         sent_at=advert.sent_at,
         asks=advert.asks,
         echoes=advert.echoes,
@@ -256,6 +270,7 @@ def take_advert(said: bytes) -> Advert:
         idle_ms=Millis(bounded(advert.idle_ms, "idle_ms", MAX_NUMBER)),
         others=Term(bounded(advert.others, "others", MAX_NUMBER)),
         wrote=Term(bounded(advert.wrote, "wrote", MAX_NUMBER)),
+        clean=advert.clean,
         sent_at=sent_at(advert),
         asks=bounded(advert.asks, "asks", MAX_NUMBER),
         echoes=bounded(advert.echoes, "echoes", MAX_NUMBER),

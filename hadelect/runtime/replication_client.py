@@ -290,8 +290,14 @@ def parsed(data: bytes) -> pb.ToHad:
 
 def put_told(told: Told) -> pb.Told:
     """Turn it into protobuf."""
-    leader = told.leader or ""
-    return pb.Told(leader=leader, term=told.term, leads=told.leads, started=told.started)
+    return pb.Told(
+        leader=told.leader or "",
+        term=told.term,
+        leads=told.leads,
+        started=told.started,
+        stopped=told.stopped,
+        since=told.since,
+    )
 
 
 def client_of(config: Config, driver: Driver, counting: Counting) -> ReplicationClient | None:

@@ -131,7 +131,8 @@ def test_a_leader_writes_above_all_that_was_written_before() -> None:
     member = running(Replica(ready=True))
     for known, under in ((64, 64), (65, 128), (128, 128), (129, 192), (2**40, 64)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
-        assert told_of(RULES, member.state) == Told(A, Term(under), leads=True, started=True)
+        told = Told(A, Term(under), leads=True, started=True, since=member.state.since)
+        assert told_of(RULES, member.state) == told
         assert member.state.term == 64
 
 

@@ -37,7 +37,7 @@ def boot(rules: ReplicationRules, found: ev.Found, now: Millis) -> Decision:
     return Decision(State(found.held), (do.Report(Replica()),))
 
 
-def lag_at(state: State, now: Millis) -> Millis:
+def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
     return Millis(1234 if state.held else 0)
 
 

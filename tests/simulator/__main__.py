@@ -56,7 +56,7 @@ def main() -> int:
     parser.add_argument("--verbose", action="store_true", help="with --seed: every message, too")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument(
-        "--replicates", action="store_true", help="all small pools replicate, not an eighth of them"
+        "--replicates", action="store_true", help="all small pools replicate, not some of them"
     )
     parser.add_argument("--kind", choices=[*KINDS, "brief"], default="", help="only such days")
     options = parser.parse_args()

@@ -6,7 +6,7 @@ Law: what a content contains is known for certain here, by its descent: no membe
 from dataclasses import dataclass, field
 
 from hadelect.core import frozen
-from hadelect.core.versions import Version
+from hadelect.core.versions import BreakCause, Version
 from hadelect.core.vocabulary import NO_TERM, Term
 
 Content = int
@@ -21,6 +21,8 @@ class Contents:
     _written_at: list[int] = field(default_factory=lambda: [0])
     _empty: list[bool] = field(default_factory=lambda: [True])
     strange: set[Content] = field(default_factory=set)  # By no controllee, on a copy.
+    # What a power cut left of a content: some of its files are empty.
+    crash_images: dict[Content, Content] = field(default_factory=dict)
 
     def write(self, onto: Content, now: int, *, empty: bool = False) -> Content:
         """The next content after that one. `empty`: it was all deleted, with consent."""
@@ -35,6 +37,20 @@ class Contents:
         self.strange -= adopted
         for one in adopted:
             self._written_at[one] = now
+
+    def brought_back(self, content: Content, besides: Content, now: int) -> None:
+        """It is the state again, by accident or on purpose. What it has and `besides` lacks was not
+        in the state until now.
+        """
+        while not self.contains(besides, content):
+            self._written_at[content] = max(self._written_at[content], now)
+            content = self._older[content]
+
+    def older(self, content: Content, steps: int) -> Content:
+        """What it was so many writes ago, or its first write."""
+        while steps and self._older[content] != NOTHING:
+            content, steps = self._older[content], steps - 1
+        return content
 
     def contains(self, content: Content, older: Content) -> bool:
         """Whether all that was in `older` is in `content`, or was given up on purpose."""
@@ -83,3 +99,8 @@ class Seen:
     failed_at: int = -FAILED_MS  # A transfer to it, or a write of its own.
     last: Legacy = Legacy()
     started: Term = NO_TERM  # Of its last tree.
+    led: Term = NO_TERM  # The last in which its daemon heard of a start.
+    on_a_break: bool = False  # Its last start was on files that do not continue its version.
+    looks_like: BreakCause | None = None  # The last accident to its files.
+    edited: bool = False  # A version has somebody's changes since its last tree.
+    may_drop: bool = False  # An operator allows one replacement without a saved copy.

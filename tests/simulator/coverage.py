@@ -80,10 +80,14 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
             "starts with a loss",
             "starts with a loss that was accepted",
             "replication: refused",
-            "lines kept aside",
+            *(f"saved copies: {concern}" for concern in ("leftover", "kept", "alarm")),
+            "accidents under a running controllee",
+            "accidents where no controllee runs",
+            "crash images",
+            "crash images repaired",
             *(
                 f"work that failed: {kind}"
-                for kind in ("disk", "gone", "locked", "peer", "unstable")
+                for kind in ("disk", "gone", "locked", "peer", "unstable", "no-room-to-save")
             ),
         ),
     ),

@@ -1,9 +1,14 @@
 """What happens to replication on a bad day, beside all that happens to the election."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
+from hadelect.core.events import HoldPool, Shutdown
 from hadelect.core.replication.events import Accept, AskRestore
+from hadelect.core.versions import Version
+from hadelect.core.vocabulary import Hold
+from tests.simulator import accidents
 from tests.simulator.replica_faults import REPLICA_EVENTS
 
 if TYPE_CHECKING:
@@ -11,7 +16,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 CONSENT_AGAIN_MS = 5_000  # An operator looks again whether it is still refused.
-MOST_STRANGERS = 2  # Writes to copies on one day: each is kept aside, and there is an end to that.
 
 
 class ReplicaChaos:
@@ -79,33 +83,63 @@ class ReplicaChaos:
         store = self._any().store
         store.full = not store.full
 
+    def no_room_to_save(self) -> None:
+        store = self._any().store
+        store.no_room_to_save = not store.no_room_to_save
+
     def emptied(self) -> None:
-        """An administrator deletes the live files where no controllee runs."""
-        side = self._idle()
-        if side is not None:
-            self.world.say(side.machine.name, "its state files are deleted")
-            self.pool.referees.emptied(side.machine.name)
-            side.writer.empty()
+        accidents.strike(self._any(), accidents.emptied)
 
     def scribbled(self) -> None:
-        side = self._idle()
-        if side is not None:
-            self.world.say(side.machine.name, "somebody writes to its state files")
-            self.pool.referees.scribbled(side.machine.name)
-            side.writer.write()
-            self.pool.referees.contents.strange.add(side.store.live)
+        accidents.strike(self._any(), accidents.scribbled)
 
-    def _idle(self) -> "Side | None":
-        """No tree, no switch; and not too often on one day."""
-        if self.world.counters["writes of strangers"] >= MOST_STRANGERS:
-            return None
-        idle = [
-            side for side in self.pool.sides.values() if not (side.store.locked or side.switching)
-        ]
-        if not idle:
-            return None
-        self.world.counters["writes of strangers"] += 1
-        return self.dice.choice(idle)
+    def gutted(self) -> None:
+        accidents.strike(self._any(), accidents.gutted)
+
+    def rolled_back(self) -> None:
+        accidents.strike(self._any(), accidents.rolled_back)
+
+    def swapped(self) -> None:
+        accidents.strike(self._any(), accidents.swapped)
+
+    def _soon(self, lengths_ms: tuple[int, int], work: Callable[[], None]) -> None:
+        """Only within this bad day."""
+        at = self.world.now + self.dice.randint(*lengths_ms)
+        if at < self.until:
+            self.world.at(at, work)
+
+    def accident_in_a_pause(self) -> None:
+        """An administrator pauses the pool, ends the controllee, and works on its files."""
+        side = self._any()
+        machine = side.machine
+        if machine.tree is not None:
+            pause = Hold(machine.name, untouched=True, because="work on the state", since=0)
+            machine.command(HoldPool(0, pause, pause.because))
+            self._soon((500, 1_000), machine.controllee_exits)
+            self._soon((1_000, 9_000), lambda: self._work_on(side))
+            self._soon((9_000, 12_000), lambda: machine.command(HoldPool(0, None, "done")))
+
+    def accident_in_a_stop(self) -> None:
+        """All HADs are stopped, the leader last; the replication daemons too, or not."""
+        side = self._any()
+        for machine in self.world.machines.values():
+            stop = partial(machine.command, Shutdown("the pool is stopped"))
+            self._soon((500, 600) if machine.tree is not None else (0, 100), stop)
+            for after_ms in (self.dice.randint(12_000, 15_000), 45_000):  # A stop may take long.
+                self.world.at(self.world.now + after_ms, machine.start_service)
+        if self.dice.random() < 0.5:
+            self._soon((4_000, 6_000), side.kill)
+        self._soon((1_000, 10_000), lambda: self._work_on(side))
+
+    def _work_on(self, side: "Side") -> None:
+        accidents.strike(side, self.dice.choice(accidents.ALL))
+        if self.dice.random() < 0.3:
+            self._soon((100, 2_000), lambda: self._restore(side, adopt=self.dice.random() < 0.5))
+
+    def blackout(self) -> None:
+        for machine in self.world.machines.values():
+            machine.power_off()
+            self._soon((1, 10_000), machine.power_on)
 
     def store_wiped(self) -> None:
         """The machine comes back with an empty state directory."""
@@ -120,11 +154,18 @@ class ReplicaChaos:
         accept(self._any())
 
     def restored(self) -> None:
-        side = self._any()
-        versions = side.store.catalog.versions
-        if side.daemon is not None and versions:
-            version = self.dice.choice(versions).line.version
-            side.daemon.run(side.daemon.feed, AskRestore(0, version, "an operator asks"))
+        self._restore(self._any(), adopt=False)
+
+    def adopted(self) -> None:
+        self._restore(self._any(), adopt=True)
+
+    def _restore(self, side: "Side", *, adopt: bool) -> None:
+        catalog = side.store.catalog
+        sources: list[Version | str | None] = [kept.line.version for kept in catalog.versions]
+        sources += [str(number) for number in range(len(catalog.asides))]
+        if side.daemon is not None and (adopt or sources):
+            source = None if adopt else self.dice.choice(sources)
+            side.daemon.run(side.daemon.feed, AskRestore(0, source, "an operator asks"))
 
 
 def accept(side: "Side") -> None:
@@ -133,13 +174,16 @@ def accept(side: "Side") -> None:
     if daemon is not None:
         side.pool.referees.accepted(side.machine.name)
         daemon.run(daemon.feed, Accept(0, "an operator says so", loss=True, empty=True))
+        if side.store.no_room_to_save:
+            side.pool.referees.seen[side.machine.name].may_drop = True
+            daemon.run(daemon.feed, Accept(0, "an operator says so", unsaved=True))
 
 
 def heal(pool: "Pool") -> None:
     """Disks, processes, transfers: all works from now on."""
     pool.faults = pool.kind
     for side in pool.sides.values():
-        side.store.full = False
+        side.store.full = side.store.no_room_to_save = False
         if side.daemon is not None:
             side.daemon.sigcont()
 

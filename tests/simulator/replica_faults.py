@@ -28,6 +28,8 @@ class ReplicaFaults:
     transfer_ms: Range = (20, 20)
     transfer_fails: float = 0.0
     unstable: float = 0.0  # Chance of a snapshot that a writer spoils.
+    check_ms: Range = (500, 500)  # Between two checks of a leader's files.
+    unsynced: float = 0.0  # Chance that a power cut empties files that were written lately.
     start_ms: Range = (300, 300)  # From exec to the first word.
     busy_ms: Range = (0, 0)  # Until it reads a word of HAD's.
     # What happens now and then.
@@ -39,9 +41,17 @@ class ReplicaFaults:
     replica_disk_full: int = 0
     emptied: int = 0  # The live files are deleted.
     scribbled: int = 0  # Somebody writes to a copy.
+    gutted: int = 0  # Nearly all files are deleted.
+    rolled_back: int = 0  # A backup is copied over the files.
+    swapped: int = 0  # Another disk is mounted, or the first one again.
+    accident_in_a_pause: int = 0  # One of these, on a leader whose controllee was ended.
+    accident_in_a_stop: int = 0  # One of these, or an order, while all HADs are stopped.
+    blackout: int = 0  # All machines lose power.
+    no_room_to_save: int = 0
     store_wiped: int = 0
     accepted: int = 0  # An operator consents to whatever is lost.
-    restored: int = 0  # An operator asks for an old version.
+    restored: int = 0  # An operator asks for an old version or a saved copy.
+    adopted: int = 0
 
     def __str__(self) -> str:
         kind = ReplicaFaults()
@@ -83,11 +93,13 @@ def draw_replica_faults(dice: Random, *, kindly: bool) -> ReplicaFaults:
         faults,
         transfer_fails=dice.choice((0.0, 0.0, 0.1, 0.4)),
         unstable=dice.choice((0.0, 0.0, 0.2)),
+        check_ms=(500, dice.choice((500, 500, 4_000))),
+        unsynced=dice.choice((0.0, 0.5, 1.0)),
         gap_ms=(200, dice.choice((3_000, 10_000))),
     )
-    rare = ("emptied", "scribbled", "store_wiped", "accepted", "restored")
+    common = ("kill_replication", "pause_replication", "pause_machine", "replica_disk_full")
     weights: dict[str, Any] = {
-        name: dice.choice((0, 0, 1) if name in rare else (0, 1, 3)) for name in REPLICA_EVENTS
+        name: dice.choice((0, 2, 6) if name in common else (0, 0, 1)) for name in REPLICA_EVENTS
     }
     return replace(faults, busy_ms=(0, dice.choice((0, 0, 5, 100))), **weights)
 

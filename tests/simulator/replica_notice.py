@@ -2,7 +2,8 @@
 
 from typing import TYPE_CHECKING
 
-from hadelect.core.replication.events import Changed
+from hadelect.core.replication.events import Changed, Checked
+from hadelect.core.vocabulary import Millis
 
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationDaemon
@@ -23,6 +24,7 @@ class Notice:
         self._last_at = 0
         self._not_before = 0
         self._timer = 0  # When it rings; 0: it is not set.
+        self._checking = False
         self.resting = False  # While we switch the live files ourselves.
 
     def written(self) -> None:
@@ -39,6 +41,26 @@ class Notice:
             self._daemon.feed(Changed(settled=False))
         if not self._timer:
             self._arm()
+
+    def begin_checks(self) -> None:
+        """A controllee may run from now on."""
+        if not self._checking:
+            self._checking = True
+            self._daemon.later(1, self._check)
+
+    def _check(self) -> None:
+        """Its result comes after the reports of all writes before it."""
+        daemon = self._daemon
+        self._checking = daemon.controllee_may_run
+        if self._checking:
+            daemon.later(SEEN_MS[1] + 1, self._checked, daemon.now())
+
+    def _checked(self, at: Millis) -> None:
+        daemon = self._daemon
+        daemon.feed(Checked(at))
+        daemon.later(
+            daemon.world.dice.randint(*daemon.side.faults.check_ms) - SEEN_MS[1], self._check
+        )
 
     def take(self) -> None:
         """A look or a snapshot begins: the next write is told at once."""

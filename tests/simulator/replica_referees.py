@@ -1,11 +1,14 @@
 """The referees of replication: they know what every content contains, and judge by the promises.
 
 1. Nothing is installed under a running tree.
-2. Nothing is overwritten: what was live is in what replaces it, or is kept aside on that machine.
+2. Nothing is overwritten: what a member held, and what was live, is in what replaces it or is
+   saved on that machine. More than a few seconds of it alarm, unless an operator replaced them.
+   No crash image becomes a version unrepaired.
 3. What a flush confirmed is there, and in what the next leader starts on if it is that member.
 4. A winner starts on the newest line that was within its reach for a while; without a version that
    it knows of only within REPLICATION_MAX_LAG, and tells so, or with an operator's consent.
-5. The lag is honest: what a start lacks was written within the lag that was said before it.
+5. The lag is honest, in every mode: what a start lacks was written within the lag that was said
+   before it.
 6. One place, one digest.
 After healing all copies are the leader's (`astray`, asked by the swarm).
 """
@@ -13,9 +16,9 @@ After healing all copies are the leader's (`astray`, asked by the swarm).
 from typing import TYPE_CHECKING
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.effects import Emit, ErrandDone, Matter
-from hadelect.core.versions import Version, newer
-from hadelect.core.vocabulary import CommandKind, Name, Role, Term
+from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Emit, ErrandDone, Matter
+from hadelect.core.versions import BreakCause, Version, newer
+from hadelect.core.vocabulary import Arbitration, CommandKind, Name, Role, Term
 from tests.simulator.contents import FAILED_MS, NOTHING, UNSEEN_MS, Content, Contents, Legacy, Seen
 
 if TYPE_CHECKING:
@@ -26,6 +29,8 @@ if TYPE_CHECKING:
 
 LAG_SLACK_MS = 1_300  # Noticing a write, a report each second.
 SILENT_MS = 3_500  # A peer whose machine was lost is believed for so long.
+NOTICED_MS = 5_000  # A daemon that works has seen by then that its controllee has ended.
+ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START)
 LATE_MS = 1_000  # HAD's word of a start reaches a daemon that lives.
 
 
@@ -38,13 +43,13 @@ class ReplicaReferees:
         self._places: dict[tuple[int, int], str] = {}
         self._wiped = False
         self._confirmed: tuple[tuple[Name, ...], Content] | None = None
-        self._deleted = NOTHING  # Under a leader: a version of before can be restored, by hand.
         self._lost: dict[Name, tuple[int, Content]] = {}  # When wiped, and what was held.
         self._final = Legacy()  # Of the pool's last leadership …
         self._begun = Legacy()  # … or of one whose tree may never run.
+        self._last_held = NOTHING  # By the member whose version was replaced last.
+        self._given_up_at: dict[Term, int] = {}
         self._trees: list[Init] = []  # That are not gone.
-        rules = pool.world.machines[pool.members[0]].rules
-        self._one_line = rules.counts_votes
+        self._one_line = True  # No memory of a leadership was lost.
 
     def broken(self, what: str) -> None:
         self.world.referees.broken(what)
@@ -69,10 +74,48 @@ class ReplicaReferees:
     def restored(self, name: Name, kept: "Kept") -> None:
         """An operator gives up what came after it, be it in a version or not."""
         self.taken(name, kept)
+        self._begins_anew(name, kept)
+
+    def _begins_anew(self, name: Name, kept: "Kept") -> None:
+        """That content is the state now, whatever the last controllee left."""
         seen = self.seen[name]
         seen.last = replace(seen.last, content=kept.content)
-        if kept.line.version.term >= self._final.term:
-            self._final = Legacy(kept.line.version.term, kept.content, self._final.at)
+        term = max(kept.line.version.term, seen.led)
+        self._look_back(Term(term + 1))
+        if term >= self._final.term:
+            self.contents.brought_back(kept.content, self._final.content, self.world.now)
+            self._final, self._confirmed = Legacy(term, kept.content, self._final.at), None
+
+    def held_replaced(self, name: Name, new: "Kept") -> None:
+        """The member is about to hold that instead."""
+        store, seen = self.pool.stores[name], self.seen[name]
+        last, old = new.line.last_break, store.content
+        self._last_held = old
+        taken_here = new.line.store == store.catalog.number and new != store.catalog.received
+        if store.held is not None and store.is_whole(old):
+            self._check_saved(name, old, new)
+            meant = last is not None and last.cause in {*ON_PURPOSE, BreakCause.EDITED}
+            is_image = new.content in self.contents.crash_images and new.content != old
+            if taken_here and is_image and not (meant or seen.consent):
+                self.broken(f"{name} takes a crash image as {new.line.version}")
+        is_break = last is not None and last.place == new.line.version.place
+        if taken_here and (is_break or new.line == store.held):
+            seen.edited = is_break
+            self._begins_anew(name, new)
+
+    def _check_saved(self, name: Name, old: Content, new: "Kept") -> None:
+        catalog, contains = self.pool.stores[name].catalog, self.contents.contains
+        if contains(new.content, old) or self.contents.is_empty(old):
+            return
+        copies = zip(catalog.asides, catalog.concerns, strict=True)
+        concerns = {concern for content, concern in copies if contains(content, old)}
+        if not concerns and not self.seen[name].may_drop:
+            self.broken(f"{name}: content {old} is overwritten, and kept nowhere")
+        missing = self.contents.first_missing(new.content, old)
+        length_ms = self.contents.written_at(old) - self.contents.written_at(missing)
+        is_short = length_ms <= LEFTOVER_MS + LAG_SLACK_MS
+        if concerns == {Concern.LEFTOVER} and not is_short:
+            self.broken(f"{name} saves {length_ms} ms of writes as the leftover of a failover")
 
     def holds(self, name: Name, version: Version | None) -> None:
         seen = self.seen[name]
@@ -86,10 +129,8 @@ class ReplicaReferees:
         if machine.tree is not None:
             self.broken(f"{machine.name}: {store.held} is installed under a running controllee")
         unseen = self.world.now - self.seen[machine.name].stranger_at < UNSEEN_MS
-        asides = store.catalog.asides
-        kept = any(self.contents.contains(one, old) for one in (store.live, *asides, self._deleted))
-        if not kept and not unseen:
-            self.broken(f"{machine.name}: content {old} is overwritten, and kept nowhere")
+        if not unseen and store.catalog.held is not None and old != self._last_held:
+            self._check_saved(machine.name, old, store.catalog.held)
 
     def wiped(self, name: Name) -> None:
         self._wiped = True
@@ -113,11 +154,35 @@ class ReplicaReferees:
         others = store.catalog.note.others
         if daemon is not None:
             heard.append(daemon.state.known)
-            others = max(others, daemon.state.others)
+            others = max(others, daemon.state.terms.highest_foreign)
         return others >= term or any(version and version.term >= term for version in heard)
 
     def stranger_wrote(self, name: Name) -> None:
         self.seen[name].stranger_at = self.world.now
+
+    def accident(self, name: Name) -> None:
+        """Its files are about to be damaged. The lag does not answer for what only they have."""
+        self.stranger_wrote(name)
+        store, seen = self.pool.stores[name], self.seen[name]
+        if seen.last.content == store.live and not self._is_kept(store.live):
+            seen.last = replace(seen.last, content=store.content)
+            if self._final.term == seen.last.term:
+                self._final = replace(self._final, content=store.content)
+        if self._begun.content == store.live and not self._is_kept(store.live):
+            self._begun = replace(self._begun, content=store.content)
+
+    def can_tell_writers_apart(self, name: Name) -> bool:
+        """Whether a change that comes now is surely not its controllee's, and the first such."""
+        daemon, seen, now = self.pool.daemon_of(name), self.seen[name], self.world.now
+        machine = self.world.machines[name]
+        if (machine.trees and self.pool.stores[name].locked) or seen.edited:
+            return False
+        if daemon is None or daemon.stopped:
+            return not seen.last.term
+        told = daemon.state.had.told
+        if (told.started and not told.stopped) or machine.is_frozen:
+            return False
+        return now - max(seen.last.at, daemon.went_on_at, daemon.booted_at) > NOTICED_MS
 
     def scribbled(self, name: Name) -> None:
         """Onto what was deleted while no daemon looked: nobody can tell that its last leader had
@@ -139,10 +204,10 @@ class ReplicaReferees:
         store, seen = self.pool.stores[name], self.seen[name]
         leads = self.world.machines[name].role is Role.LEADER
         unseen = leads or self.contents.is_empty(store.content) or not self._is_kept(store.live)
-        if leads:
-            self._deleted = store.live
-            if self.contents.contains(store.live, self._final.content):  # And it is to start on it.
-                self._final, self._confirmed = replace(self._final, content=NOTHING), None
+        if leads and self.contents.contains(
+            store.live, self._final.content
+        ):  # It is to start on it.
+            self._final, self._confirmed = replace(self._final, content=NOTHING), None
         if unseen and seen.last.content == store.live:
             seen.last = replace(seen.last, content=store.content)
             self._final = seen.last if self._final.term == seen.last.term else self._final
@@ -210,11 +275,13 @@ class ReplicaReferees:
 
     def begins(self, name: Name, term: Term) -> None:
         """Its daemon hears of a start, be it one that fails: what that lacks is given up."""
+        self.seen[name].led = max(self.seen[name].led, term)
         known = max(self._begun.term, self.seen[name].started)  # It may be over by now.
         if term <= known or self.world.machines[name].tree is not None:
             return
         live = self.pool.stores[name].starts_on
         self._look_back(term)
+        self._starts_on_a_break(name, self.pool.stores[name])
         if not self.seen[name].consent:
             self._check_lag(name, live)
         self._begun = Legacy(term, live, self.world.now)
@@ -223,6 +290,7 @@ class ReplicaReferees:
         name, live = init.name, store.live
         seen = self.seen[name]
         self._look_back(init.term)
+        self._starts_on_a_break(name, store)
         if seen.last.term == init.term:  # A restart on its own files.
             self._check_own(name, live)
         elif not seen.consent:
@@ -235,6 +303,19 @@ class ReplicaReferees:
         self.contents.adopt(live, self.world.now)
         self._trees.append(init)
         seen.consent, seen.told_loss, seen.started = False, False, init.term
+        seen.edited = False
+        if self.world.now - seen.stranger_at < UNSEEN_MS:  # As if the controllee had done it.
+            store.obvious = store.obvious or seen.looks_like
+
+    def _starts_on_a_break(self, name: Name, store: "ReplicaStore") -> None:
+        """The last leader's changed files are the state, even if no version of them could be taken.
+
+        It has stored that they are a break, so referee 2 sees to the rest.
+        """
+        held, record = store.catalog.held, store.catalog.provenance
+        self.seen[name].on_a_break = record is not None and record.gap is not None
+        if held is not None and self.seen[name].on_a_break:
+            self._begins_anew(name, replace(held, content=store.starts_on))
 
     def tree_gone(self, init: "Init") -> None:
         self._trees.remove(init)
@@ -273,7 +354,9 @@ class ReplicaReferees:
     def _check_newest(self, name: Name, store: "ReplicaStore") -> None:
         mine, seen = store.held, self.seen[name]
         stranger = self.world.now - seen.stranger_at < UNSEEN_MS
-        if not self.contents.contains(store.live, store.content) and not stranger:
+        if not self.contents.contains(store.live, store.content) and not (
+            stranger or seen.on_a_break
+        ):
             self.broken(f"{name} starts on {store.live}, it holds {mine} with {store.content}")
         if self.world.now - seen.failed_at < FAILED_MS:
             return  # It tried to have a newer one.
@@ -308,7 +391,7 @@ class ReplicaReferees:
         if newer(said.known, said.version) and not seen.told_loss:
             seen.owes = f"{name} starts on {said.version}, knows {said.known}, and tells nobody"
             self.world.at(self.world.now + LATE_MS, self._has_told, seen, daemon)
-        if self.world.counters["overlaps while parted"] or not self._one_line:
+        if not self._one_line:
             return
         missing = self.contents.first_missing(live, self._final.content)
         if missing == NOTHING:
@@ -317,14 +400,35 @@ class ReplicaReferees:
         if unheard or not said.known:  # Memory was lost, and whoever knows more is out of reach.
             self._one_line = False
             return
-        lost_ms = self._final.at - self.contents.written_at(missing)
+        lost_ms = self._judged_until(daemon) - self.contents.written_at(missing)
         self.world.counters["starts with a loss"] += 1
         worst = self.world.counters["loss at a start, worst ms"]
         self.world.counters["loss at a start, worst ms"] = max(worst, lost_ms)
         if lost_ms > said.lag_ms + LAG_SLACK_MS:
             self.broken(f"{name} loses {lost_ms} ms of writes, it said lag {said.lag_ms} ms")
-        if lost_ms > self.pool.faults.max_lag_ms + LAG_SLACK_MS:
+        if lost_ms > self.pool.faults.max_lag_ms + LAG_SLACK_MS and not self._is_unheard(daemon):
             self.broken(f"{name} loses {lost_ms} ms of writes without consent")
+
+    def gave_up(self, term: Term) -> None:
+        """A member's HAD has stopped following the leader of that term."""
+        self._given_up_at.setdefault(term, self.world.now)
+
+    def _judged_until(self, daemon: "ReplicationDaemon") -> int:
+        """In mode none each side of a split is a pool of its own. What a leader wrote after the
+        others had given it up, or of which they never heard, is a conflict: referee 2 judges that.
+        """
+        final = self._final
+        if daemon.machine.rules.identity.arbitration is not Arbitration.NONE:
+            return final.at
+        if self._is_unheard(daemon) and daemon.state.leadership.end_seen:
+            return 0
+        return min(final.at, self._given_up_at.get(final.term, final.at))
+
+    def _is_unheard(self, daemon: "ReplicationDaemon") -> bool:
+        """Mode none: nobody within its reach knows of the last leadership."""
+        known, mode = daemon.before_start.known, daemon.machine.rules.identity.arbitration
+        heard = max(daemon.state.terms.highest_foreign, known.term if known else 0)
+        return mode is Arbitration.NONE and heard < self._final.term
 
     def _has_told(self, seen: Seen, daemon: "ReplicationDaemon") -> None:
         if seen.owes and daemon.alive and not daemon.stopped:

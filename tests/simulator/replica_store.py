@@ -12,9 +12,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.frozen import dataclass
-from hadelect.core.replication.effects import Note
-from hadelect.core.replication.events import UNKNOWN_MS, Failure
-from hadelect.core.versions import Line, Version, newer
+from hadelect.core.replication import effects
+from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
+from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
+from hadelect.core.replication.records import Provenance
+from hadelect.core.replication.saving import before_break
+from hadelect.core.versions import BreakCause, Line, Version, continues, newer
 from tests.simulator.contents import NOTHING, Content, digest_of
 
 if TYPE_CHECKING:
@@ -24,7 +27,8 @@ if TYPE_CHECKING:
 KEPT = 5
 NOTED_NOTHING = Note(None, UNKNOWN_MS)
 
-LineOf = Callable[[str], Line]
+LineOf = Callable[[str, BreakCause | None], Line]
+Copies = tuple[Saved, ...]
 
 
 class Trouble(Exception):
@@ -51,7 +55,12 @@ class Catalog:
     # Whole without live and shadow.
     packed: dict[Content, bool] = dataclasses.field(default_factory=dict)
     asides: list[Content] = dataclasses.field(default_factory=list)
+    concerns: list[Concern] = dataclasses.field(default_factory=list)  # Of each of `asides`.
     number: int = 1  # Of this store: the one after a wipe has another.
+    provenance: Provenance | None = None
+    persisted_at: int = 0
+    boot: int = 0  # In which the provenance was written.
+    directory: int = 0  # Where `held` was installed or taken.
     note: Note = NOTED_NOTHING
     noted_at: int = 0
 
@@ -64,6 +73,12 @@ class ReplicaStore:
         self.catalog = Catalog(number=1_000 * (1 + referees.pool.members.index(machine.name)))
         self.live: Content = NOTHING
         self.shadow: Content = NOTHING
+        self.directory = 0  # Which of two disks is mounted, …
+        self._unmounted = (NOTHING, NOTHING, 0)  # … and the other's files, shadow and last change.
+        self.changed_at = 0  # The live files.
+        self.switched_at = 0
+        self.obvious: BreakCause | None = None  # A snapshot sees that most is gone, or older.
+        self.no_room_to_save = False
         self.wiped: Content = NOTHING  # What was held when it was wiped last.
         self.full = False  # The disk.
         self.switching = False  # The lock is held exclusively.
@@ -91,6 +106,14 @@ class ReplicaStore:
         return self.live != self.content, "all that the state held is gone" if gone else ""
 
     @property
+    def is_elsewhere(self) -> bool:
+        """The live files are in another directory than the held version was."""
+        return self.held is not None and self.directory != self.catalog.directory
+
+    def is_whole(self, content: Content) -> bool:
+        return content in (self.live, self.shadow) or content in self.catalog.packed
+
+    @property
     def lacks_state(self) -> bool:
         """A start is refused now."""
         return bool(self.look()[1]) and not self.waived
@@ -106,10 +129,7 @@ class ReplicaStore:
     def serves(self, version: Version) -> Kept:
         """Raises Trouble: it is not kept any more."""
         kept = self.find(version)
-        whole = kept is not None and (
-            kept.content in (self.live, self.shadow) or kept.content in self.catalog.packed
-        )
-        if kept is None or not whole:
+        if kept is None or not self.is_whole(kept.content):
             raise Trouble(Failure.GONE, f"version {version} is not kept any more")
         return kept
 
@@ -122,25 +142,43 @@ class ReplicaStore:
         if gone := self.look()[1]:
             raise Trouble(Failure.EMPTY, gone)
         self._check_room()
-        line = line_of(held.line.version.digest)
+        line = line_of(held.line.version.digest, None)
         self._hold(Kept(line, held.content))
         return line
 
-    def snapshot(self, content: Content, line_of: LineOf, *, empty: bool) -> Line | None:
+    def snapshot(
+        self, content: Content, line_of: LineOf, effect: effects.Snapshot
+    ) -> tuple[Line | None, Copies]:
         """Of what was live at an instant."""
-        held = self.catalog.held
+        held, gap = self.catalog.held, effect.gap
         if held is not None and held.content == content:
-            return None
+            return None, ()
         gone = self._contents.is_empty(content) and not self._contents.is_empty(self.content)
-        if gone and not empty:
+        if gone and not effect.empty:
             raise Trouble(Failure.EMPTY, "all that the state held is gone")
         self._check_room()
+        if not self._contents.contains(content, self.content):
+            gap = gap if gap not in {None, BreakCause.UNWATCHED} else self.obvious or gap
+        saved = self._save_held(gap and before_break(gap), unsaved=effect.unsaved)
         if gone:
             content = self._emptied_on_purpose(content)
-        line = line_of(digest_of(content))
+        if gap is BreakCause.POWER_CUT and content in self._contents.crash_images:
+            content = self._refilled(content)
+        line = line_of(digest_of(content), gap)
+        self._referees.held_replaced(self._machine.name, Kept(line, content))
         self._patch(content)
+        self.obvious = self.obvious if self.live != content else None
+        self.catalog.directory = self.directory
         self._hold(Kept(line, content))
-        return line
+        return line, saved
+
+    def _refilled(self, image: Content) -> Content:
+        """The emptied files are those of the held version again; newer ones stay empty."""
+        if self.locked or self.live != image or not self.is_whole(self.content):
+            return image
+        self.live = self._contents.write(NOTHING, self._machine.world.now)
+        self._machine.world.counters["crash images repaired"] += 1
+        return self.live
 
     def _emptied_on_purpose(self, content: Content) -> Content:
         empty = self._contents.write(self.content, self._machine.world.now, empty=True)
@@ -167,11 +205,11 @@ class ReplicaStore:
         self.catalog.received = kept
         self._keep(kept)
 
-    def install(self, line: Line, aside: str) -> str:
-        """Where what was live is kept. Raises Trouble."""
+    def install(self, effect: effects.Install) -> Copies:
+        """Raises Trouble."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a controllee runs")
-        held, received = self.catalog.held, self.catalog.received
+        line, held, received = effect.line, self.catalog.held, self.catalog.received
         if received is not None and received.line == line:
             wanted = received
         elif held is not None and held.line == line:
@@ -180,35 +218,68 @@ class ReplicaStore:
         else:
             raise Trouble(Failure.GONE, f"version {line.version} was not received")
         self._check_room()
-        kept = self._set_aside() if aside and self.live != NOTHING else ""
+        saved = self._save_held(effect.save_held, unsaved=effect.unsaved)
+        held_stays = bool(saved) or continues(line, self.held)
+        stay = (wanted.content, self.content if held_stays else NOTHING)
+        if not any(self._contents.contains(content, self.live) for content in stay):
+            saved = self._save(self.live, effect.save_live, unsaved=effect.unsaved) + saved
         self._switch(wanted)
-        return kept
+        return saved
 
-    def restore(self, version: Version, line_of: LineOf) -> Line:
-        """That old content again, as a newer one: an operator wants it so."""
+    def restore(self, effect: effects.Restore, line_of: LineOf) -> tuple[Line, Copies]:
+        """That content again, as a newer one: an operator wants it so."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a controllee runs")
-        self.serves(version)
+        source, content = effect.source, self.live
+        if isinstance(source, Version):
+            content = self.serves(source).content
+        elif source is not None:
+            content = self.catalog.asides[int(source)]
+        elif self._contents.is_empty(content):
+            raise Trouble(Failure.EMPTY, "there is nothing to adopt")
         self._check_room()
-        if self.live != self.content:
-            self._set_aside()
-        again = self._contents.write(self.content, self._machine.world.now)
-        line = line_of(digest_of(again))
-        self._switch(Kept(line, again))
-        self._keep(Kept(line, again))
-        self._referees.restored(self._machine.name, Kept(line, again))
-        return line
+        how, saved = before_break(effect.cause), tuple[Saved, ...]()
+        if self.live not in {content, self.content}:
+            saved = self._save(self.live, how, unsaved=effect.unsaved)
+        if self.content != content:
+            saved += self._save_held(how, unsaved=effect.unsaved)
+        kept = Kept(line_of(digest_of(content), effect.cause), content)
+        self._switch(kept)
+        self._patch(content)
+        self._keep(kept)
+        self._referees.restored(self._machine.name, kept)
+        return kept.line, saved
 
-    def _set_aside(self) -> str:
-        self.catalog.asides.append(self.live)
-        self._machine.world.counters["lines kept aside"] += 1
-        return f"aside/{self.held.version if self.held else 'none'}"
+    def _save_held(self, how: Save | None, *, unsaved: bool) -> Copies:
+        """Nothing can be saved of a version that this disk has lost."""
+        whole = self.is_whole(self.content)
+        return self._save(self.content, how, unsaved=unsaved) if whole else ()
+
+    def _save(self, content: Content, how: Save | None, *, unsaved: bool) -> Copies:
+        if how is None or self._contents.is_empty(content) or (self.no_room_to_save and unsaved):
+            return ()
+        if self.no_room_to_save:
+            raise Trouble(Failure.NO_ROOM_TO_SAVE, "No space left on device")
+        world, concern = self._machine.world, how.concern
+        if (
+            how.parted_ms is not None
+            and self._contents.written_at(content) - (world.now - how.parted_ms) > LEFTOVER_MS
+        ):
+            concern = Concern.ALARM
+        self.catalog.asides.append(content)
+        self.catalog.concerns.append(concern)
+        world.counters[f"saved copies: {concern.value}"] += 1
+        name = str(len(self.catalog.asides) - 1)
+        return (Saved(name, how.because, concern is Concern.ALARM),)
 
     def _switch(self, wanted: Kept) -> None:
-        old = self.live
+        old, catalog = self.live, self.catalog
+        self._referees.held_replaced(self._machine.name, wanted)
+        if old != self.content or wanted.content != old:
+            self.changed_at = self.switched_at = self._machine.world.now
         self.live, self.shadow = wanted.content, old
-        self.catalog.held, self.catalog.received = wanted, None
-        self.waived = False
+        catalog.held, catalog.received, catalog.directory = wanted, None, self.directory
+        self.waived, self.obvious = False, None
         self._referees.holds(self._machine.name, wanted.line.version)
         self._referees.replaced(self._machine, old)
 
@@ -230,7 +301,13 @@ class ReplicaStore:
 
     def written(self, content: Content) -> None:
         """By whoever."""
-        self.live = content
+        self.live, self.changed_at = content, self._machine.world.now
+
+    def swap(self) -> None:
+        """The other disk is at the place of the state."""
+        mounted = (self.live, self.shadow, self.changed_at)
+        (self.live, self.shadow, self.changed_at), self._unmounted = self._unmounted, mounted
+        self.directory, self.catalog.received = 1 - self.directory, None
 
     def wipe(self, *, files: bool) -> None:
         """The state directory is emptied; `files`: the state itself, too."""

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.replication import effects, events
 from hadelect.core.replication.events import Failure
-from hadelect.core.versions import continued
+from hadelect.core.versions import as_break, continued
+from hadelect.core.vocabulary import Millis
 from tests.simulator.faults import Range
 from tests.simulator.replica_store import Kept, LineOf, Trouble
 
@@ -96,8 +97,12 @@ class Files:
     # -- pieces ----------------------------------------------------------------------------------
 
     def _look(self, effect: effects.Look) -> events.Event:
-        dirty, missing = self._store.look()
-        return events.Looked(effect.id, dirty=dirty, missing=missing)
+        store = self._store
+        dirty, missing = store.look()
+        if not dirty:
+            store.catalog.directory = store.directory
+        changed = Millis(self._world.now - store.changed_at)
+        return events.Looked(effect.id, dirty, missing, store.locked, store.is_elsewhere, changed)
 
     def _mark(self, effect: effects.Mark) -> events.Event:
         return events.Marked(effect.id, self._store.mark(self._next(effect)))
@@ -110,7 +115,7 @@ class Files:
         self._daemon.later(read_at, self._read, effect, length - read_at, length)
 
     def _read(self, effect: effects.Snapshot, rest_ms: int, length_ms: int) -> None:
-        content = self._store.live
+        content, in_use = self._store.live, self._store.locked
 
         def finish() -> events.Event:
             if not effect.full:
@@ -118,12 +123,8 @@ class Files:
             writes = self._side.writer.writes
             if writes and self._world.dice.random() < self._side.faults.unstable:
                 return _fail(Failure.UNSTABLE, "the files change faster than they can be read")
-            taken = self._store.snapshot(
-                content,
-                self._next(effect),
-                empty=effect.empty,
-            )
-            return events.Snapped(effect.id, taken)
+            taken, saved = self._store.snapshot(content, self._next(effect), effect)
+            return events.Snapped(effect.id, taken, in_use, saved)
 
         self._does(effect, rest_ms, finish)
 
@@ -182,14 +183,17 @@ class Files:
         self._does(effect, self._draw(self._side.faults.switch_ms), switched)
 
     def _install(self, effect: effects.Install) -> events.Event:
-        return events.Installed(effect.id, self._store.install(effect.line, effect.aside))
+        return events.Installed(effect.id, self._store.install(effect))
 
     def _restore(self, effect: effects.Restore) -> events.Event:
-        return events.Restored(effect.id, self._store.restore(effect.version, self._next(effect)))
+        line, saved = self._store.restore(effect, self._next(effect))
+        return events.Restored(effect.id, line, saved)
 
     def _next(self, effect: effects.Mark | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._store.catalog.number
-        return lambda digest: continued(effect.onto, effect.term, digest, number)
+        return lambda digest, gap: as_break(
+            continued(effect.onto, effect.term, digest, number), gap
+        )
 
 
 def _fail(failure: Failure, because: str) -> events.Event:

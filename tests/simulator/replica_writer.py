@@ -6,12 +6,15 @@ if TYPE_CHECKING:
     from tests.simulator.init import Init
     from tests.simulator.replication import Side
 
+UNSYNCED_MS = 30_000  # For so long a write may be only in memory.
+
 
 class Writer:
     """On one machine."""
 
     def __init__(self, side: "Side") -> None:
         self._side = side
+        self.wrote_at = -UNSYNCED_MS
 
     @property
     def writes(self) -> bool:
@@ -31,6 +34,7 @@ class Writer:
             return
         if self.writes and not init.hung:
             self.write()
+            self.wrote_at = self._side.pool.world.now
         self._wait(init)
 
     def write(self) -> None:
@@ -46,6 +50,19 @@ class Writer:
         """All of it is deleted."""
         self._side.store.written(0)
         self.noticed()
+
+    def power_lost(self) -> None:
+        """What the controllee has not synced is lost. An installation is always on disk."""
+        side, world = self._side, self._side.pool.world
+        store, contents = side.store, side.pool.referees.contents
+        recent = world.now - self.wrote_at < UNSYNCED_MS and self.wrote_at >= store.switched_at
+        if recent and store.live and world.dice.random() < side.faults.unsynced:
+            world.say(side.machine.name, "the power cut empties some of its state files")
+            world.counters["crash images"] += 1
+            side.pool.referees.accident(side.machine.name)
+            image = contents.write(0, store.changed_at)
+            contents.crash_images[image], store.live = store.live, image
+        self.wrote_at = -UNSYNCED_MS
 
     def noticed(self) -> None:
         daemon = self._side.daemon

@@ -11,6 +11,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Matter, carry_out
 from hadelect.core.replication.events import Event, Found, HadGone, Reloaded, Tick, Told
+from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Millis, Name
@@ -95,6 +96,7 @@ class Side(Replication):
 
     def power_off(self) -> None:
         self._end(silently=True)
+        self.writer.power_lost()
 
     def kill(self) -> None:
         """SIGKILL; the service manager starts it again."""
@@ -161,11 +163,16 @@ class ReplicationDaemon(Sleeper):
         self.files = Files(self)
         self.replica = Replica()  # As last reported.
         self._before_start = self.replica
+        self.booted_at = side.pool.world.now
         self.stops = 0  # How often it was stopped.
         self.state: Any = None
         self._policy = side.pool.policy
         self._serial = 0  # Of the stream to HAD.
         self._started = False  # HAD says that its controllee was started.
+
+    @property
+    def controllee_may_run(self) -> bool:
+        return self._started and bool(self._serial)
 
     @property
     def before_start(self) -> Replica:
@@ -175,18 +182,30 @@ class ReplicationDaemon(Sleeper):
     # -- events in -------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        store = self.side.store
-        note, since = store.catalog.note, self.world.now - store.catalog.noted_at
-        age, received = Millis(note.age_ms + since), store.catalog.received
-        line = received.line if received else None
-        found = Found(store.held, note.known, age, note.others, line, store.catalog.number)
-        decided = self._policy.boot(self.rules, found, self.now())
+        decided = self._policy.boot(self.rules, self._found(), self.now())
         self.state = decided.state
         carry_out(decided.effects, self)
         self.side.pool.streams.begins(self)
         self.side.client.replication_begins(self)
-        self.notice.written()  # Nobody knows what was written before it watched.
         self.arm()
+
+    def _found(self) -> Found:
+        store, catalog, now = self.side.store, self.side.store.catalog, self.world.now
+        note, since = catalog.note, now - catalog.noted_at
+        return Found(
+            store.held,
+            note.known,
+            Millis(note.age_ms + since),
+            note.others,
+            catalog.received.line if catalog.received else None,
+            catalog.number,
+            lag=shifted(note.lag, -since) if note.lag else None,
+            lag_of=note.lag_of,
+            provenance=catalog.provenance,
+            provenance_ms=Millis(now - catalog.persisted_at),
+            rebooted=catalog.boot != self.machine.boot,
+            in_use=store.locked,
+        )
 
     def feed(self, event: Event) -> None:
         """One step of the policy."""
@@ -206,12 +225,17 @@ class ReplicationDaemon(Sleeper):
         if isinstance(word, HadGone):
             self._serial = 0
         if isinstance(word, Told):
+            before = self.state.had.told
+            if before.leader not in {None, self.name, word.leader}:
+                self.side.pool.referees.gave_up(before.term)
             begins = word.started and not self._started
             if begins:
                 self._before_start = self.replica
             self._started = word.started
             if begins:  # Not only a new term.
                 self.side.pool.referees.begins(self.name, word.term)
+            if word.started:
+                self.notice.begin_checks()
         self.feed(word)
 
     def follow(self, told: Daemons) -> None:
@@ -244,22 +268,7 @@ class ReplicationDaemon(Sleeper):
 
     # -- effects out -----------------------------------------------------------------------------
 
-    def look(self, effect: effects.Look) -> None:
-        self.files.begin(effect)
-
-    def mark(self, effect: effects.Mark) -> None:
-        self.files.begin(effect)
-
-    def snapshot(self, effect: effects.Snapshot) -> None:
-        self.files.begin(effect)
-
-    def fetch(self, effect: effects.Fetch) -> None:
-        self.files.begin(effect)
-
-    def install(self, effect: effects.Install) -> None:
-        self.files.begin(effect)
-
-    def restore(self, effect: effects.Restore) -> None:
+    def begin(self, effect: effects.Work) -> None:
         self.files.begin(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
@@ -284,6 +293,12 @@ class ReplicationDaemon(Sleeper):
     def answer(self, effect: effects.Answer) -> None:
         verdict = "yes" if effect.ok else "refused"
         self.world.say(self.name, f"answers about the state: {verdict}: {effect.text}")
+
+    def persist(self, effect: effects.Persist) -> None:
+        """It needs no room, and no work overtakes it."""
+        catalog = self.side.store.catalog
+        catalog.provenance, catalog.persisted_at = effect.provenance, self.world.now
+        catalog.boot = self.machine.boot
 
     def note(self, effect: effects.Note) -> None:
         """It is on the disk a little later, or never."""

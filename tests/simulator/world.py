@@ -38,7 +38,7 @@ class Core:
     step: Callable[[Rules, State, Event, Millis], Decision] = member.step
     wake_at: Callable[[Rules, State], Millis] = member.wake_at
     replication: Policy = REAL_POLICY
-    replicates: float = 1 / 8  # So many of the days with a small pool keep the controllee's state.
+    replicates: float = 3 / 7  # So many of the days with a small pool keep the controllee's state.
 
 
 REAL_CORE = Core()

@@ -11,17 +11,42 @@ from typing import Any, Protocol, assert_never
 
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import Line, Replica, Version
+from hadelect.core.replication.records import LagRecord, Provenance
+from hadelect.core.versions import BreakCause, End, Line, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
+
+# --- What is saved before it is replaced ---
+
+LEFTOVER_MS = Millis(30_000)  # A lease, the usual lag, and the time between two notes.
+
+
+class Concern(Enum):
+    """How much a saved copy should worry an operator. The values are stored."""
+
+    LEFTOVER = "leftover"  # The last seconds before a failover. Only the newest few are kept.
+    KEPT = "kept"  # Replaced on purpose, or by what most likely continues it.
+    ALARM = "alarm"  # It may hold changes that the state has lost: the pool is not OK.
+
+
+@dataclass(frozen=True, slots=True)
+class Save:
+    because: str
+    concern: Concern
+    # How long ago the state that replaces it had all that it had. If the live files were written
+    # more than LEFTOVER_MS after that, the concern is ALARM. None: it stays as given.
+    parted_ms: Millis | None = None
+
 
 # --- Work ---
 
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Compare all live files with `held`, exactly. Looked answers."""
+    """Compare the live files with `held`, by stat(). Looked answers."""
 
     id: int
+    exact: bool = False  # Read all files: mapped writes and a power cut do not show in stat().
+    dated: bool = False  # Find out when they were changed last.
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,15 +65,18 @@ class Mark:
 class Snapshot:
     """Take the live files as the next version: `continued(onto, term, …)`. Snapped answers.
 
-    `full`: compare all files, not only those with reported writes. `empty`: an operator has
-    accepted an empty state. If no version is held, any state is accepted.
+    If the version is a break, by `gap` or because the store finds most files gone or older, the
+    held version is saved first (saving.py). Before a break by POWER_CUT, files that the cut has
+    emptied get their content back. If no version is held, any state is accepted.
     """
 
     id: int
     onto: Line | None
     term: Term
-    full: bool
-    empty: bool = False
+    full: bool  # Read all files, not only those with reported writes.
+    empty: bool = False  # An operator has accepted an empty state.
+    gap: BreakCause | None = None
+    unsaved: bool = False  # An operator allows it to go on if there is no room to save.
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,22 +93,30 @@ class Install:
     """Switch the live files to a fetched version, or to `held` as a repair. Installed answers.
 
     It takes the lock, so that no controllee starts meanwhile, and fails with LOCKED if one runs.
-    With a reason in `aside`, the live files are first copied aside.
     """
 
     id: int
     line: Line
-    aside: str = ""
+    save_live: Save | None = None  # Unless they have nothing that `line` or a saved `held` lacks.
+    save_held: Save | None = None
+    unsaved: bool = False  # As in Snapshot.
 
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """Make an old version's content live as `continued(onto, term, …)`, under the lock."""
+    """Make that content live as a break, `continued(onto, term, …)`, under the lock. What it
+    replaces is saved. Restored answers.
+    """
 
     id: int
-    version: Version
+    source: Version | str | None  # As in AskRestore.
     onto: Line | None
     term: Term
+    unsaved: bool = False  # As in Snapshot.
+
+    @property
+    def cause(self) -> BreakCause:
+        return BreakCause.ADOPTED if self.source is None else BreakCause.RESTORED
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +170,13 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True)
+class Persist:
+    """Store this for the next run (Found), before any later work touches a file."""
+
+    provenance: Provenance
+
+
+@dataclass(frozen=True, slots=True)
 class Note:
     """Store this for the next run (Found), with the time, so that the age keeps growing.
 
@@ -143,6 +186,8 @@ class Note:
     known: Version | None
     age_ms: Millis  # How long ago all of the leader's state was in what we hold.
     others: Term = NO_TERM
+    lag: LagRecord | None = None  # On a clock that shows 0 now, …
+    lag_of: End | None = None  # … about this version.
 
 
 class Matter(Enum):
@@ -153,7 +198,7 @@ class Matter(Enum):
     INSTALLED = "installed"
     PREPARED = "prepared"
     FLUSHED = "flushed"
-    CONFLICT = "conflict"  # A line lost, and was kept aside.
+    CONFLICT = "conflict"  # Something was saved before it was replaced.
     LOSS = "loss"  # A controllee starts without a version that is known of.
     REFUSED = "refused"  # A start of the controllee was refused.
     FAILED = "failed"  # A piece of work.
@@ -170,7 +215,7 @@ class Emit:
     warning: bool = False
 
 
-Effect = Work | Cancel | Announce | Report | ErrandDone | Waive | Answer | Note | Emit
+Effect = Work | Cancel | Announce | Report | ErrandDone | Waive | Answer | Persist | Note | Emit
 
 
 # --- How the effects of the policy are carried out: one method per effect, one dispatch ---
@@ -188,18 +233,14 @@ class Decided(Protocol):
 class ReplicationEffectHandler(Protocol):
     """Implemented by hadelect/replication and by tests/simulator/replication.py."""
 
-    def look(self, effect: Look) -> None: ...
-    def mark(self, effect: Mark) -> None: ...
-    def snapshot(self, effect: Snapshot) -> None: ...
-    def fetch(self, effect: Fetch) -> None: ...
-    def install(self, effect: Install) -> None: ...
-    def restore(self, effect: Restore) -> None: ...
+    def begin(self, effect: Work) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...
     def announce(self, effect: Announce) -> None: ...
     def report(self, effect: Report) -> None: ...
     def errand_done(self, effect: ErrandDone) -> None: ...
     def waive(self, effect: Waive) -> None: ...
     def answer(self, effect: Answer) -> None: ...
+    def persist(self, effect: Persist) -> None: ...
     def note(self, effect: Note) -> None: ...
     def emit(self, effect: Emit) -> None: ...
 
@@ -207,18 +248,8 @@ class ReplicationEffectHandler(Protocol):
 def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> None:
     for effect in effects:
         match effect:
-            case Look():
-                handler.look(effect)
-            case Mark():
-                handler.mark(effect)
-            case Snapshot():
-                handler.snapshot(effect)
-            case Fetch():
-                handler.fetch(effect)
-            case Install():
-                handler.install(effect)
-            case Restore():
-                handler.restore(effect)
+            case Look() | Mark() | Snapshot() | Fetch() | Install() | Restore():
+                handler.begin(effect)
             case Cancel():
                 handler.cancel(effect)
             case Announce():
@@ -231,6 +262,8 @@ def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> N
                 handler.waive(effect)
             case Answer():
                 handler.answer(effect)
+            case Persist():
+                handler.persist(effect)
             case Note():
                 handler.note(effect)
             case Emit():

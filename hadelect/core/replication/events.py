@@ -7,7 +7,8 @@ Law: messages carry ages, never instants, so the clocks of two hosts are never c
 from enum import Enum
 
 from hadelect.core.frozen import dataclass
-from hadelect.core.versions import Line, Version
+from hadelect.core.replication.records import LagRecord, Provenance
+from hadelect.core.versions import End, Line, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
@@ -28,6 +29,7 @@ class Advert:
     idle_ms: Millis = UNKNOWN_MS  # How long it has known of no leader; 0: there is one.
     others: Term = NO_TERM  # The highest term that it heard others lead, now or once.
     wrote: Term = NO_TERM  # The last term that it led, if `line` has all its writes.
+    clean: bool = False  # It leads, and its files were unchanged `age_ms` ago.
     sent_at: Millis | None = None  # On the sender's clock; None if not sent.
     asks: int = 0  # Higher than before: answer at once, with an Advert that `echoes` it.
     echoes: int = 0  # The highest `asks` that it had from the receiver on this stream.
@@ -65,6 +67,8 @@ class Told:
     term: Term = NO_TERM  # On a leader: the term that its versions carry.
     leads: bool = False  # This member leads `term` …
     started: bool = False  # … and its controllee was started on the live files.
+    stopped: bool = False  # It has ended since, and does not start again at once.
+    since: Millis | None = None  # When the leadership began, on this machine's clock.
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,12 +168,25 @@ class Warned:
 
 
 @dataclass(frozen=True, slots=True)
+class Saved:
+    """A copy that a piece of work has saved before it replaced something."""
+
+    name: str  # As `hadelect state restore` takes it.
+    because: str
+    alarms: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Looked:
     """Answers Look: the live files against `held`, exactly."""
 
     id: int
     dirty: bool = False  # They differ from `held` (with nothing held: something is there).
     missing: str = ""  # A message if the state or a root is missing or empty, unlike `held`.
+    in_use: bool = False  # A controllee held the lock.
+    other_directory: bool = False  # They differ, and are not in the directory where `held` was.
+    # After Look.dated: how long ago the last change was made, if they differ.
+    changed_ms: Millis = Millis(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +203,8 @@ class Snapped:
 
     id: int
     line: Line | None
+    in_use: bool = False  # A controllee held the lock when the snapshot began.
+    saved: tuple[Saved, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,18 +216,19 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """Answers Install: the live files are that version. `aside`: the path of the old ones."""
+    """Answers Install: the live files are that version."""
 
     id: int
-    aside: str = ""
+    saved: tuple[Saved, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """Answers Restore: the live files are the old content, and it is a new version."""
+    """Answers Restore: the live files have the wanted content, and it is a new version."""
 
     id: int
     line: Line
+    saved: tuple[Saved, ...] = ()
 
 
 class Failure(Enum):
@@ -220,6 +240,7 @@ class Failure(Enum):
     GONE = "gone"  # The source does not keep that version any more.
     PEER = "peer"  # The source does not answer, or sent invalid data.
     DISK = "disk"  # This machine: no space, read-only, an I/O error.
+    NO_ROOM_TO_SAVE = "no-room-to-save"  # What it would replace cannot be saved first.
     CANCELLED = "cancelled"
 
 
@@ -235,20 +256,23 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Consent for the next start here: to lose unreachable changes, or to start without state."""
+    """An operator's consent: for the next start here, to lose unreachable changes or to start
+    without state; or, once, to replace files that there is no room to save.
+    """
 
     id: int
     because: str
     loss: bool = False
     empty: bool = False
+    unsaved: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class AskRestore:
-    """Make an old version the content of a new one."""
+    """Make other content the newest version."""
 
     id: int
-    version: Version
+    source: Version | str | None  # A kept version, a saved copy's name, or the live files (adopt).
     because: str
 
 
@@ -271,6 +295,12 @@ class Found:
     others: Term = NO_TERM  # As last noted.
     received: Line | None = None  # Whole on this disk, and not installed.
     store: int = 0  # The number of this store, as lines name it.
+    lag: LagRecord | None = None  # As last noted, on a clock that shows 0 now, …
+    lag_of: End | None = None  # … about this version.
+    provenance: Provenance | None = None  # None: an earlier release has used the store last.
+    provenance_ms: Millis = UNKNOWN_MS  # How long ago it was written.
+    rebooted: bool = False  # It was written in another boot.
+    in_use: bool = False  # A controllee holds the lock.
 
 
 Event = (

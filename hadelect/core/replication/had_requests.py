@@ -1,99 +1,105 @@
 """What HAD asks of the state: Prepare before a controllee starts, Flush after the last one."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, work
-from hadelect.core.replication.effects import (
-    Effect,
-    Emit,
-    ErrandDone,
-    Fetch,
-    Install,
-    Look,
-    Matter,
-    Waive,
-)
+from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication.effects import ErrandDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Flush, Prepare
+from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import (
-    Consent,
-    Decision,
+    Draft,
     Flushing,
     Peer,
     Preparing,
     ReplicationRules,
+    Role,
     State,
 )
-from hadelect.core.versions import Line, Version, newer, newest
+from hadelect.core.versions import BreakCause, newer, newest
 from hadelect.core.vocabulary import NO_TERM, Millis, Name
 
 # --- Prepare: a new leader waits for the newest reachable state, or does not start ---
 #
 # 1. Ask all reachable peers for their version. Wait briefly for a peer that is still comparing its
 #    files.
-# 2. Make a version of our own controllee's last writes.
-# 3. Fetch and install the newest line, unless we have it. If no member has continued our line,
-#    start on the live files, including later writes. A restart within the same leadership always
-#    uses the live files, unless they are gone.
-# 4. Restore missing files from the held version. An operator must consent if files are still
-#    missing, or if a newer version is unreachable and too much would be lost.
+# 2. Make a version of our own files, if they are the state.
+# 3. Fetch and install the newest line, unless we have it. A restart within the same leadership
+#    always uses the live files, unless they are gone.
+# 4. Repair files that are not the state from the held version. An operator must consent if that
+#    fails, or if a newer version is unreachable and too much would be lost.
 
 ACCEPT = "`hadelect state accept"
+ADOPT = "`hadelect state adopt --reason WHY`"
 
 
-def on_prepare(rules: ReplicationRules, state: State, asked: Prepare) -> Decision:
-    state = lag.others_led(rules, lines.learn_version(state, asked.known), asked.after)
+def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
+    lines.learn_version(state, asked.known)
+    terms.on_led(rules, state, asked.after)
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
-    preparing = Preparing(asked.id, state.asks + 1, until, state.serial)
+    preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
     if state.writes:  # Its controllee ended, or found nothing to start on.
-        state = replace(state, live=replace(state.live, looked=False))
-    peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
-    return Decision(
-        replace(state, preparing=preparing, asks=preparing.ask, peers=peers, again_at=state.now)
-    )
+        state.live = replace(state.live, looked=False)
+    state.peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
+    state.had = replace(state.had, preparing=preparing)
+    state.sent = replace(state.sent, asks=preparing.ask)
+    state.job = replace(state.job, again_at=state.now)
 
 
-def continue_prepare(rules: ReplicationRules, state: State) -> Decision:
+def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
     """Take the next step of a Prepare, unless work is running."""
-    preparing = state.preparing
+    preparing = state.had.preparing
     if preparing is None:
-        return Decision(state)
-    if state.work is not None:
-        return cancel_useless_fetch(rules, state, preparing)
-    if preparing.broken:
-        hint = f"; {how_to_recover(state)}" if state.live.missing else ""
-        return refuse_prepare(state, f"{preparing.broken}{hint}")
-    if not state.live.looked:
-        return work.begin(state, Look)
-    if work.has_unsaved_writes(state) and not preparing.snapped:
-        return work.begin(state, work.snapshot(rules, state, full=True))
-    if state.writes and not files_are_lost(state):
-        return start_on_ours(rules, state, preparing)
-    if waits_for_peers(rules, state, preparing):
-        return Decision(state)
+        return
+    if state.job.work is not None:
+        cancel_useless_fetch(rules, state, preparing)
+    elif preparing.broken:
+        refuse_prepare(state, preparing, f"{preparing.broken}{how_to_go_on(state)}")
+    elif lag.shares_newest(rules, state):
+        finish_prepare(rules, state, preparing, "")
+    elif not state.live.looked:
+        work.begin(state, work.look(state))
+    elif not preparing.snapped and must_take_own_files(rules, state):
+        work.begin(state, work.snapshot(rules, state, full=True))
+    elif state.writes and not (state.torn and must_repair(state)):
+        start_on_ours(rules, state, preparing)
+    elif not waits_for_peers(rules, state, preparing):
+        get_newest(rules, state, preparing)
+
+
+def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
+    if state.writes:
+        return provenance.has_unsaved_writes(state)
+    return work.should_take_own_files(rules, state)
+
+
+def must_repair(state: State) -> bool:
+    """Whether the live files are not the state, though a version is held."""
+    changed = state.live.dirty and not provenance.are_ours(state)
+    return state.held is not None and bool(changed or state.live.missing)
+
+
+def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
     line, holder = lines.best(rules, state, preparing.without)
     got = state.received
-    if got and not state.writes and newer(got.version, line.version if line else None):
-        return install(rules, state, got)  # Its sender is gone.
     theirs = state.writes and line != state.held  # A leader never changes to another line.
-    if line is not None and holder is not None and not theirs:
-        return fetch_or_install(rules, state, line, holder)
-    return start_on_ours(rules, state, preparing)
+    if got and not state.writes and newer(got.version, line.version if line else None):
+        work.begin(state, work.install(state, got))  # Its sender is gone.
+    elif line is None or holder is None or theirs:
+        start_on_ours(rules, state, preparing)
+    elif got == line:
+        work.begin(state, work.install(state, line))
+    else:
+        work.begin(state, work.fetch(holder.name, line))
 
 
-def files_are_lost(state: State) -> bool:
-    """Whether the live files are gone and cannot be rebuilt from this disk."""
-    return state.torn and bool(state.live.missing)
-
-
-def cancel_useless_fetch(rules: ReplicationRules, state: State, preparing: Preparing) -> Decision:
+def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
     """Cancel a running fetch, unless it brings the newest line."""
-    doing = state.work
-    if not isinstance(doing, Fetch) or state.unwanted:
-        return Decision(state)
+    doing = state.job.work
+    if not isinstance(doing, Fetch):
+        return
     source = state.peer(doing.source)
     line, _ = lines.best(rules, state, preparing.without)
-    if source is not None and source.up and line == doing.line:
-        return Decision(state)
-    return work.cancel(state)
+    if source is None or not source.up or line != doing.line:
+        work.cancel(state)
 
 
 def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
@@ -101,7 +107,7 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
         return False
     line, _ = lines.best(rules, state, preparing.without)
     here = newest([line.version if line else None, lines.received_version(state)])
-    lacks = here is None or newer(state.known, here) or here.term < state.others
+    lacks = here is None or newer(state.known, here) or here.term < state.terms.highest_foreign
     young = state.now < state.began + rules.young_ms
     return any(
         has_not_answered(rules, state, peer, preparing.ask) if peer.up else lacks or young
@@ -113,43 +119,42 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
     """Whether a live peer has not answered yet, or is not yet sure of its own files."""
     if state.now - peer.heard_at >= rules.silent_ms:
         return False
-    said = peer.advert
-    return said is None or said.echoes < ask or not said.sure
+    advert = peer.advert
+    return advert is None or advert.echoes < ask or not advert.sure
 
 
-def fetch_or_install(rules: ReplicationRules, state: State, line: Line, holder: Peer) -> Decision:
-    if state.received == line:
-        return install(rules, state, line)
-    return work.begin(state, work.fetch(holder.name, line))
-
-
-def install(rules: ReplicationRules, state: State, line: Line) -> Decision:
-    make = work.install(rules, state, line, bounded=False)
-    assert make is not None
-    return work.begin(state, make)
-
-
-def start_on_ours(rules: ReplicationRules, state: State, preparing: Preparing) -> Decision:
+def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
     """Our version is the newest that is available."""
-    if state.live.missing and not state.accepts_empty:
-        held = state.held
-        assert held is not None
-        aside = lines.reason_to_set_aside(state, held) if state.live.dirty else ""
-        return work.begin(state, lambda number: Install(number, held, aside))
+    if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
+        work.begin(state, work.install(state, state.held))
+        return
     lost = what_would_be_lost(rules, state, preparing)
     refused = (
         state.held is None or lag.too_old(rules, state) or may_be_had_later(rules, state, preparing)
     )
     if lost and refused and not state.consent.loss:
-        return refuse_prepare(state, f"{lost}; {how_to_get_it(rules, state)}")
-    return finish_prepare(rules, state, preparing, lost)
+        refuse_prepare(state, preparing, f"{lost}; {how_to_get_it(rules, state)}")
+    else:
+        finish_prepare(rules, state, preparing, lost)
+
+
+def may_start_unrepaired(state: State) -> bool:
+    """Without files, by consent. With other files, only if the held version cannot be had."""
+    if state.live.missing:
+        return bool(state.consent.empty) or began_empty(state)
+    return state.torn and (bool(state.consent.loss) or state.provenance.phase is Phase.CRASHED)
+
+
+def began_empty(state: State) -> bool:
+    """Whether this leadership has begun without state, and has no version yet."""
+    return state.writes and state.provenance.gap is BreakCause.EMPTY_START
 
 
 def may_be_had_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
     """Whether to refuse, so that a retry or another leader can use the newest version."""
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
-    alone = lag.is_abandoned(rules, state) and state.refused  # No other member took over.
+    alone = terms.is_abandoned(rules, state) and state.had.refused  # No other member took over.
     return bool(failing) and not (hopeless and alone)
 
 
@@ -158,15 +163,15 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
     if state.writes:
         return ""
     ours = f"here is {state.version}" if state.version else "here is no copy at all"
-    if newer(state.known, state.version):
-        assert state.known is not None
+    if state.known is not None and newer(state.known, state.version):
         if preparing.without:
             tried = ", ".join(dict.fromkeys(preparing.without))
             return f"state {state.known} could not be had from {tried}: {preparing.because}"
         wrote = lines.leader_of(rules, state.known.term)
         return f"state {state.known}, which {wrote} wrote, is out of reach, {ours}"
-    if lag.others_led_since(state):
-        return f"{lines.leader_of(rules, state.others)} led since, and what it wrote is not here"
+    if terms.others_led_since(state):
+        last = lines.leader_of(rules, state.terms.highest_foreign)
+        return f"{last} led since, and what it wrote is not here"
     if lag.too_old(rules, state):
         return f"nobody has confirmed for long that {state.version} is the newest state"
     if state.held is None and (last := leader_with_unsaved_writes(rules, state)):
@@ -176,8 +181,9 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 def leader_with_unsaved_writes(rules: ReplicationRules, state: State) -> str:
     """The last leader, if it is reachable and its last writes are in no version yet."""
-    last = state.peer(Name(lines.leader_of(rules, state.others)))
-    if not state.others or last is None or last.advert is None:
+    term = state.terms.highest_foreign
+    last = state.peer(Name(lines.leader_of(rules, term)))
+    if not term or last is None or last.advert is None:
         return ""
     is_there = state.now - last.heard_at < rules.silent_ms
     return last.name if is_there and not last.advert.sure else ""
@@ -187,7 +193,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     """The remedy: bring back the last leader if it is away, else any absent member."""
     away = [peer.name for peer in state.peers if not peer.up]
     known = state.known.term if state.known else NO_TERM
-    last = lines.leader_of(rules, max(known, state.others))
+    last = lines.leader_of(rules, max(known, state.terms.highest_foreign))
     who = last if last in away else " or ".join(away)
     back = f"bring {who} back, or " if who else ""
     limit, alone = rules.max_lag_ms / 1000, rules.young_ms / 1000
@@ -198,54 +204,67 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     )
 
 
-def how_to_recover(state: State) -> str:
-    """The remedy for a missing state. A start without it would overwrite all other copies."""
-    if state.runs:
-        return (
-            f"`hadelect handover --force --reason WHY`: the next start brings {state.version} back"
-        )
-    return f"bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
+def how_to_go_on(state: State) -> str:
+    """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
+    if state.live.missing and state.role is Role.WRITING:
+        move = "`hadelect handover --force --reason WHY`"
+        return f"; {move}: the next start brings {state.version} back"
+    if state.live.missing:
+        return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
+    if state.torn and must_repair(state):
+        return f"; start a member that has {state.version}, or take the files here: {ADOPT}"
+    return ""
 
 
-def loss_in_words(state: State) -> str:
-    length = lag.lag_ms(state) if state.held else UNKNOWN_MS
+def loss_in_words(rules: ReplicationRules, state: State) -> str:
+    length = lag.lag_ms(rules, state) if state.held else UNKNOWN_MS
     if length >= UNKNOWN_MS:
         return "nobody knows how much"
     return f"at most the changes of {length / 1000:.1f} s"
 
 
-def finish_prepare(
-    rules: ReplicationRules, state: State, preparing: Preparing, lost: str
-) -> Decision:
-    effects: list[Effect] = []
+def finish_prepare(rules: ReplicationRules, state: Draft, preparing: Preparing, lost: str) -> None:
     because = ""
     if lost:
         why = f"accepted: {state.consent.loss}" if state.consent.loss else "within the limit"
-        because = f"{lost}: {loss_in_words(state)} are lost ({why})"
-        effects.append(Emit(Matter.LOSS, because, state.known, warning=True))
-    if state.live.missing:
-        because = f"started on nothing ({state.live.missing}), accepted: {state.accepts_empty}"
-        effects += (Emit(Matter.LOSS, because, state.version, warning=True), Waive())
-    elif state.live.dirty and not state.author and state.held is not None:
-        words = f"the live files differ from {state.version} and are taken as they are"
-        effects.append(Emit(Matter.LOSS, words, state.version, warning=True))
-    ready = Emit(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
+        because = f"{lost}: {loss_in_words(rules, state)} are lost ({why})"
+        state.warn(Matter.LOSS, because, state.known)
+    if must_repair(state) and not state.shares_with:
+        because = start_unrepaired(state)
     if state.writes:  # No leadership begins that would use up the consent.
-        emptied = state.accepts_empty if state.live.missing else ""
-        began_empty = state.began_empty or bool(emptied)
-        state = replace(state, emptied=emptied, began_empty=began_empty, consent=Consent())
-    state = replace(state, preparing=None, refused="", given_up=state.known if lost else None)
-    answer = ErrandDone(preparing.id, ok=True, because=because)
-    return Decision(state, (*effects, ready, answer))
+        state.consent = replace(state.consent, loss="", empty="")
+    given_up = state.known if lost else None
+    state.had = replace(state.had, preparing=None, refused="", given_up=given_up)
+    state.live = replace(state.live, checked_at=state.now)
+    state.tell(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
+    state.do(ErrandDone(preparing.id, ok=True, because=because))
 
 
-def refuse_prepare(state: State, because: str) -> Decision:
-    preparing = state.preparing
-    assert preparing is not None
-    news = because != state.refused
-    told = (Emit(Matter.REFUSED, because, state.known, warning=True),) if news else ()
-    state = replace(state, preparing=None, refused=because, failures=0, again_at=state.now)
-    return Decision(state, (*told, ErrandDone(preparing.id, ok=False, because=because)))
+def start_unrepaired(state: Draft) -> str:
+    """The start is on files that do not continue the held version. Returns what people are told."""
+    term = state.had.told.term
+    if state.live.missing:
+        why = state.consent.empty or "at the first start of this leadership"
+        because = f"started on nothing ({state.live.missing}), accepted: {why}"
+        if state.writes:
+            state.provenance = Provenance(term, Phase.RUNNING, BreakCause.EMPTY_START)
+        state.do(Waive())
+    else:
+        because = f"{state.version} cannot be had: started on the files that are here"
+        crashed = state.provenance.phase is Phase.CRASHED
+        gap = BreakCause.POWER_CUT if crashed else BreakCause.ADOPTED
+        state.provenance = Provenance(max(term, state.provenance.term), Phase.EDITED, gap)
+        state.live = replace(state.live, other_directory=False, due=True)
+    state.warn(Matter.LOSS, because, state.version)
+    return because
+
+
+def refuse_prepare(state: Draft, preparing: Preparing, because: str) -> None:
+    if because != state.had.refused:
+        state.warn(Matter.REFUSED, because, state.known)
+    state.had = replace(state.had, preparing=None, refused=because)
+    state.job = replace(state.job, failures=0, again_at=state.now)
+    state.do(ErrandDone(preparing.id, ok=False, because=because))
 
 
 # --- Flush: a leader's last write reaches another member before the leadership ends ---
@@ -253,53 +272,55 @@ def refuse_prepare(state: State, because: str) -> Decision:
 # It waits for at most REPLICATION_FLUSH_TIMEOUT.
 
 
-def on_flush(rules: ReplicationRules, state: State, asked: Flush) -> Decision:
+def on_flush(state: Draft, asked: Flush) -> None:
     # HAD asks again if we were restarted, and its leadership may have a new term by then.
-    term = state.told.term if state.writes else asked.term
-    flushing = Flushing(asked.id, term, asked.successor, state.now, state.serial)
-    state = replace(state, flushing=flushing, author=term, again_at=state.now)
-    return Decision(state)
+    term = state.had.told.term if state.writes else asked.term
+    flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
+    state.had = replace(state.had, flushing=flushing)
+    state.job = replace(state.job, again_at=state.now)
 
 
-def continue_flush(rules: ReplicationRules, state: State) -> Decision:
-    flushing = state.flushing
+def continue_flush(rules: ReplicationRules, state: Draft) -> None:
+    flushing = state.had.flushing
     if flushing is None:
-        return Decision(state)
-    if not lines.continues(state, flushing.term):
-        return end_flush(state, f"here is {state.version} of a later leadership: nothing is taken")
-    lasted = state.now - flushing.since
+        return
+    outcome = flush_outcome(rules, state, flushing)
+    if outcome is None:
+        return
+    version = state.version
+    if outcome:
+        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {outcome}", version)
+    else:
+        where = flushing.successor or "another member"
+        state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
+    state.had = replace(state.had, flushing=None, flushed=state.had.flushed or not outcome)
+    state.do(ErrandDone(flushing.id, ok=not outcome, because=outcome))
+
+
+def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
+    """Why it has failed; empty if it is done; None while it goes on."""
+    if not lines.may_write(state, flushing.term):
+        return f"here is {state.version} of a later leadership: nothing is taken"
+    lasted, wanted = state.now - flushing.since, flushing.successor
+    if wanted in state.shares_with:
+        return ""
     if not flushing.snapped:
-        if state.live.missing:
-            return end_flush(state, f"nothing is left to take: {state.live.missing}")
-        late = lasted >= rules.flush_ms
-        return end_flush(state, state.trouble or "it takes too long") if late else Decision(state)
-    holders = [
-        peer.name
-        for peer, line in lines.reachable(rules, state)
-        if line is not None and line.version == state.version
-    ]
-    wanted = flushing.successor
-    if state.held is None or wanted in holders or (wanted is None and holders):
-        return end_flush(state, "")
+        if state.live.missing or (state.live.looked and not provenance.are_ours(state)):
+            return f"nothing is left to take: {state.live.missing or 'the files were replaced'}"
+        return (state.job.trouble or "it takes too long") if lasted >= rules.flush_ms else None
+    if state.held is None or is_elsewhere(rules, state, wanted):
+        return ""
     if lasted >= rules.flush_ms:
-        return end_flush(state, f"{wanted or 'nobody'} has not confirmed {state.version} in time")
-    if lasted >= rules.silent_ms and not is_any_up(state, wanted):
-        who = wanted or "any other member"
-        return end_flush(state, f"the replication daemon of {who} cannot be reached")
-    return Decision(state)
+        return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
+    reached = any(peer.up for peer in state.peers if wanted in {None, peer.name})
+    if lasted >= rules.silent_ms and not reached:
+        return f"the replication daemon of {wanted or 'any other member'} cannot be reached"
+    return None
 
 
-def is_any_up(state: State, wanted: str | None) -> bool:
-    return any(peer.up for peer in state.peers if wanted in {None, peer.name})
-
-
-def end_flush(state: State, because: str) -> Decision:
-    flushing = state.flushing
-    assert flushing is not None
-    version: Version | None = state.version
-    words = f"{version} is at {flushing.successor or 'another member'}"
-    if because:
-        words = f"{version} is not known to be elsewhere: {because}"
-    told = Emit(Matter.FLUSHED, words, version, warning=bool(because))
-    state = replace(state, flushing=None, flushed=state.flushed or not because)
-    return Decision(state, (told, ErrandDone(flushing.id, ok=not because, because=because)))
+def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
+    """Whether that member holds our version; with None, any member."""
+    return any(
+        line is not None and line.version == state.version and wanted in {None, peer.name}
+        for peer, line in lines.reachable(rules, state)
+    )

@@ -2,14 +2,13 @@
 
 Law 1: the newest line wins by its place (term, then sequence), never by the member that has it.
 Law 2: only a peer whose stream is up and that was heard lately counts as reachable.
-Law 3: live files are kept aside unless the line that replaces them contains them.
 """
 
 from collections.abc import Iterator
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.state import Peer, ReplicationRules, State
-from hadelect.core.versions import ENDS_KEPT, Line, Version, conflicting, contains, newer
+from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
+from hadelect.core.versions import ENDS_KEPT, Line, Version, conflicting, newer
 from hadelect.core.vocabulary import NO_TERM, Name, Term
 
 
@@ -62,15 +61,16 @@ def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
     return rules.leader_of(term) or "a former member"
 
 
-def author_of(rules: ReplicationRules, line: Line | None, store: int) -> Term:
-    """The term of the line if we wrote it, else NO_TERM.
+def has_heard_all(rules: ReplicationRules, state: State) -> bool:
+    """Whether every peer has named its version, or has had the time to."""
+    waited = state.now >= state.began + rules.young_ms
+    return waited or all(peer.advert is not None for peer in state.peers)
 
-    The store number decides: in an earlier HAD_LIST that term may have been another member's.
-    """
-    if line is None:
-        return NO_TERM
-    ours = line.store == store if line.store else rules.wrote(line.version)
-    return line.version.term if ours else NO_TERM
+
+def last_term(state: State) -> Term:
+    """The highest term of which we know that it had a leader or a version; `known` covers ours."""
+    terms = state.terms
+    return max(terms.highest_foreign, terms.rumoured, state.known.term if state.known else NO_TERM)
 
 
 def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line | None:
@@ -78,12 +78,9 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line 
 
     If our store was lost during a leadership, it is the peers' line of that term, so that no
     version number is used twice. If it was lost before and we have taken versions of that term
-    since, only the numbering continues theirs. A start without state continues no line, so the
-    peers keep their earlier state aside.
+    since, only the numbering continues theirs.
     """
     held = line = state.held
-    if held is not None and state.began_empty:  # Within one term the numbering must go on.
-        held = line = replace(held, ends=()) if held.version.term == term else None
     for _, theirs in reachable(rules, state):
         last = line.version if line else None
         if theirs is None or theirs.version.term != term:
@@ -93,33 +90,21 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line 
     known = state.known
     if known is not None and known.term == term and newer(known, line.version if line else None):
         same = line is not None and line.version.term == term
-        line = Line(known, line.ends, line.store) if line and same else Line(known)
+        line = replace(line, version=known) if line and same else Line(known)
     if held is None or line is None or line.version == held.version:
         return line
     if held.version.term == term:
         return replace(held, version=line.version)
     # The live files continue `held`; only the number comes from the peers' line.
-    return Line(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store)
+    return Line(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store, held.last_break)
 
 
-def continues(state: State, term: Term) -> bool:
+def may_write(state: State, term: Term) -> bool:
     """Whether versions of this term may follow the held one: terms never decrease."""
     return state.held is None or state.held.version.term <= term
 
 
-def reason_to_set_aside(state: State, line: Line) -> str:
-    """Why the live files must be kept aside before `line` replaces them; empty if they need not."""
-    mine = state.version
-    if state.live.dirty:
-        after = f"after {mine}" if mine else "before the first version"
-        return f"it was written to {after}, and {line.version} does not have that"
-    if not contains(line, state.held):
-        return f"its line ended with {mine}, and {line.version} went on without that"
-    return ""
-
-
-def learn_version(state: State, version: Version | None) -> State:
+def learn_version(state: Draft, version: Version | None) -> None:
     """Record a version that a peer or HAD has mentioned."""
-    if not newer(version, state.known):
-        return state
-    return replace(state, known=version)
+    if newer(version, state.known):
+        state.known = version

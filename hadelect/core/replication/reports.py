@@ -7,73 +7,89 @@
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, work
-from hadelect.core.replication.effects import Announce, Note, Report
+from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.replication.had_requests import ACCEPT, has_not_answered, how_to_recover
-from hadelect.core.replication.state import Decision, Peer, ReplicationRules, State
+from hadelect.core.replication.had_requests import ACCEPT, has_not_answered, how_to_go_on
+from hadelect.core.replication.records import shifted
+from hadelect.core.replication.state import Draft, Peer, ReplicationRules, Role, State
 from hadelect.core.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis
 
+LATE_CHECK_MS = 100  # A leader's advert follows each Checked. Without one, it waits so much longer.
 
-def send_reports(rules: ReplicationRules, state: State) -> Decision:
-    done = announce(rules, state)
-    return done.then(lambda s: report(rules, s)).then(lambda s: note(rules, s))
+
+def send_reports(rules: ReplicationRules, state: Draft) -> None:
+    announce(rules, state)
+    report(rules, state)
+    note(rules, state)
 
 
 # --- To the peers ---
 
 
-def announce(rules: ReplicationRules, state: State) -> Decision:
-    new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
-    sure = state.live.looked and not (work.has_unsaved_writes(state) or state.writes or new)
-    said = Advert(
-        line=state.held,
-        known=state.known,
-        leads=state.told.term if state.writes else NO_TERM,
-        sure=sure,
-        others=state.others,
-        wrote=state.wrote if sure and not (state.live.missing or state.orphaned) else NO_TERM,
-        asks=state.asks,
-    )
-    beat = state.now >= state.beat_due
-    to_all = beat or said != state.announced
+def announce(rules: ReplicationRules, state: Draft) -> None:
+    advert, sent = advert_of(rules, state), state.sent
+    to_all = state.now >= sent.advert_due or advert != sent.advert
     to = [peer for peer in state.peers if peer.up and (to_all or peer.owed)]
     if to_all:
-        length = rules.beat_ms if state.writes else rules.slow_beat_ms
-        state = replace(state, announced=said, beat_due=Millis(state.now + length))
+        length = rules.beat_ms + LATE_CHECK_MS if state.writes else rules.slow_beat_ms
+        state.sent = replace(sent, advert=advert, advert_due=Millis(state.now + length))
     if not to:
-        return Decision(state)
-    age, idle = lag.age_ms(state), lag.idle_ms(state)
-    told = replace(said, age_ms=age, idle_ms=idle, sent_at=state.now)
-    effects = tuple([Announce(peer.name, replace(told, echoes=peer.asked)) for peer in to])
-    peers = tuple([replace(peer, owed=False) if peer.owed else peer for peer in state.peers])
-    return Decision(replace(state, peers=peers), effects)
+        return
+    age, idle = lag.age_ms(state), terms.idle_ms(state)
+    clean = state.writes and state.clean
+    advert = replace(advert, age_ms=age, idle_ms=idle, clean=clean, sent_at=state.now)
+    state.do(*[Announce(peer.name, replace(advert, echoes=peer.asked)) for peer in to])
+    state.peers = tuple([replace(peer, owed=False) if peer.owed else peer for peer in state.peers])
+
+
+def advert_of(rules: ReplicationRules, state: State) -> Advert:
+    """Without what changes all the time."""
+    new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
+    settled = state.live.looked and not provenance.has_unsaved_writes(state)
+    sure = (settled or bool(state.shares_with)) and not (state.writes or new)
+    return Advert(
+        line=state.held,
+        known=state.known,
+        leads=state.had.told.term if state.writes else NO_TERM,
+        sure=sure,
+        others=state.terms.highest_foreign,
+        wrote=provenance.complete_term(state) if sure and not state.orphaned else NO_TERM,
+        asks=state.sent.asks,
+    )
 
 
 # --- To HAD ---
 
 
-def report(rules: ReplicationRules, state: State) -> Decision:
+def report(rules: ReplicationRules, state: Draft) -> None:
     ready, problem = verdict(rules, state)
-    said = (state.version, state.known, ready, lag.lag_ms(state), problem)
-    lost = lines.unreachable(rules, state)
-    warnings = tuple([text for one in state.warned for text in one.texts])
-    replica = Replica(*said, led=state.told.term, unreachable=lost, warnings=warnings)
-    old = state.reported
-    same = old is not None and replace(replica, lag_ms=old.lag_ms) == old
-    if same and not age_is_due(state, replica):
-        return Decision(state)
-    due = Millis(state.now + rules.slow_beat_ms)
-    return Decision(replace(state, reported=replica, report_due=due), (Report(replica),))
+    replica = Replica(
+        state.version,
+        state.known,
+        ready,
+        lag.lag_ms(rules, state),
+        problem,
+        led=state.had.told.term,
+        unreachable=lines.unreachable(rules, state),
+        warnings=tuple([text for one in state.warned for text in one.texts]),
+    )
+    old = state.sent.report
+    if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):
+        due = Millis(state.now + rules.slow_beat_ms)
+        state.sent = replace(state.sent, report=replica, report_due=due)
+        state.do(Report(replica))
 
 
-def age_is_due(state: State, replica: Replica) -> bool:
-    """HAD extrapolates the lag while there is a leader, so it must learn where the lag stops."""
-    if state.led and not state.writes:
-        return state.now >= state.report_due
-    stopped = state.now == state.lost_at
-    return replica != state.reported and (stopped or state.now >= state.report_due)
+def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
+    """HAD lets a lag above 0 grow while there is a leader: it must learn where that stops."""
+    is_time = state.now >= state.sent.report_due
+    if (new.lag_ms == 0) != (old.lag_ms == 0):
+        return True
+    if state.leadership.exists and not state.writes:
+        return is_time
+    return new != old and (is_time or state.now == state.leadership.lost_at)
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
@@ -85,42 +101,48 @@ def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
+    hopeless = state.job.failures >= work.TRIES
+    if state.shares_with and not state.writes:
+        return False, ""  # Prepare finds out whether the last leader was one of them.
     if state.live.missing:
-        return False, missing_problem(state)
-    if state.failures >= work.TRIES:
-        return state.writes, f"its copy of the state cannot be kept up to date: {state.trouble}"
+        # The remedy is named only when nothing is left to try.
+        hint = how_to_go_on(state) if hopeless or state.role is Role.WRITING else ""
+        return False, f"the state is missing: {state.live.missing}{hint}"
+    if hopeless:
+        trouble = f"{state.job.trouble}{how_to_go_on(state)}"
+        return (
+            state.role is Role.WRITING,
+            f"its copy of the state cannot be kept up to date: {trouble}",
+        )
     if state.writes:
-        return True, "" if lines.continues(state, state.told.term) else later_state_problem(state)
+        ready = state.role is Role.WRITING or state.clean
+        return ready, "" if lines.may_write(state, state.had.told.term) else later_state_problem(
+            state
+        )
     return verdict_on_copy(rules, state)
 
 
-def missing_problem(state: State) -> str:
-    """Names the remedy only when nothing is left to try."""
-    hint = f"; {how_to_recover(state)}" if state.runs or state.failures >= work.TRIES else ""
-    return f"the state is missing: {state.live.missing}{hint}"
-
-
 def later_state_problem(state: State) -> str:
-    term = state.told.term
+    term = state.had.told.term
     return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
 
 
 def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    if not state.live.looked or work.has_unsaved_writes(state):
+    if not state.live.looked or provenance.has_unsaved_writes(state) or state.restoring:
         return False, ""
-    if work.too_many_asides(rules, state) and state.live.dirty:
+    if work.saves_too_often(rules, state) and state.live.dirty:
         return False, "somebody writes to STATE_FILE here though no controllee of ours runs: end it"
     line, holder = lines.best(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
-        lost = lag.is_abandoned(rules, state) and not lag.too_old(rules, state)
+        lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
         return False, "" if lost else unfetched(state)  # Some member has to lead.
     lacks = newer(state.known, line.version if line else None)
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
-        return not lacks and all_heard(rules, state), ""
+        return not lacks and all_sure(rules, state), ""
     if lag.too_old(rules, state):
         return False, stale(state, lacks=lacks) + way_out(state)
-    clean = not state.live.dirty and not lag.others_led_since(state)
-    return has_heard_enough(rules, state) and clean, ""
+    heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
+    return heard and not state.live.dirty and not terms.others_led_since(state), ""
 
 
 def is_needed(state: State, peer: Peer) -> bool:
@@ -146,30 +168,36 @@ def stale(state: State, *, lacks: bool) -> str:
 
 def way_out(state: State) -> str:
     """The remedy, if there is no leader that could update our copy."""
-    if state.led:
+    if state.leadership.exists:
         return ""
     return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
 
 
-def has_heard_enough(rules: ReplicationRules, state: State) -> bool:
-    """Whether all peers have answered, or have had enough time."""
-    return state.now >= state.began + rules.young_ms or all_heard(rules, state)
-
-
-def all_heard(rules: ReplicationRules, state: State) -> bool:
+def all_sure(rules: ReplicationRules, state: State) -> bool:
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
 
 # --- To our next run ---
 
 
-def note(rules: ReplicationRules, state: State) -> Decision:
+def persist(state: Draft) -> None:
+    """Not before the first look of a boot: the stored record says that there was a reboot."""
+    if state.provenance != state.sent.provenance and state.live.cut_before is None:
+        state.sent = replace(state.sent, provenance=state.provenance)
+        state.do(Persist(state.provenance))
+
+
+def note_at_once(rules: ReplicationRules, state: Draft) -> None:
+    state.sent = replace(state.sent, note_due=Millis(state.now - rules.note_ms))
+
+
+def note(rules: ReplicationRules, state: Draft) -> None:
+    sent, age, foreign = state.sent, lag.age_ms(state), state.terms.highest_foreign
     lacking = state.known if newer(state.known, state.version) else None
-    noted = (lacking, state.others, lag.copied_ms(state) < UNKNOWN_MS)
-    led = state.others != state.noted[1]  # Rare; the next run must not think that we led last.
-    news = led or (noted != state.noted and state.now >= state.note_due)
-    if not news and state.now < state.note_due + rules.note_ms:
-        return Decision(state)
-    due = Millis(state.now + rules.slow_beat_ms)
-    state = replace(state, noted=noted, note_due=due)
-    return Decision(state, (Note(state.known, lag.noted_ms(state), state.others),))
+    facts = (lacking, foreign, age < UNKNOWN_MS)
+    led = foreign != sent.note[1]  # Rare; the next run must not think that we led last.
+    news = led or (facts != sent.note and state.now >= sent.note_due)
+    if news or state.now >= sent.note_due + rules.note_ms:
+        state.sent = replace(sent, note=facts, note_due=Millis(state.now + rules.slow_beat_ms))
+        record, held = shifted(state.lag, -state.now), state.held
+        state.do(Note(state.known, age, foreign, record, held.end if held else None))

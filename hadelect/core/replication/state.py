@@ -1,12 +1,13 @@
 """The rules of one replication daemon (configuration and constants), and all that it knows."""
 
-from collections.abc import Callable
+from enum import Enum
 from functools import cached_property
 from typing import Self
 
-from hadelect.core.frozen import dataclass, replace
-from hadelect.core.replication.effects import Effect, Work
+from hadelect.core.frozen import Frozen, astuple, dataclass
+from hadelect.core.replication.effects import Effect, Emit, Matter, Work
 from hadelect.core.replication.events import Advert, AskRestore, Told, Warned
+from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
 from hadelect.core.versions import Line, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
@@ -66,7 +67,16 @@ class ReplicationRules:
 #
 # Frozen and hashable, like the election's: it can be diffed, replayed and searched.
 
-LONG_AGO = Millis(-(10**12))
+
+class Role(Enum):
+    """What the daemon is doing for its member."""
+
+    STANDBY = "standby"  # It keeps its copy up to date.
+    ELECTED = "elected"  # The member leads, and may start its controllee at any moment.
+    PREPARING = "preparing"  # HAD waits until the newest state is in the live files.
+    WRITING = "writing"  # The controllee runs, and its writes become versions.
+    STOPPED = "stopped"  # The member still leads, but its controllee has ended.
+    FLUSHING = "flushing"  # HAD waits until another member has the last writes.
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +105,11 @@ class Live:
     due: bool = False  # It is time for a snapshot.
     touched: bool = False  # Written to since the work under way began.
     missing: str = ""  # A message if files that once existed are missing or empty.
+    other_directory: bool = False  # They are not where `held` was: another disk is mounted.
+    checked_at: Millis = LONG_AGO  # Every write before this instant has been noticed.
+    look_due: Millis = LONG_AGO  # The next full comparison.
+    # Only until the first look of a boot. Changes before this instant are a power cut's.
+    cut_before: Millis | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,125 +139,148 @@ class Flushing:
 
 
 @dataclass(frozen=True, slots=True)
-class Consent:
-    """An operator's reasons to accept a loss or an empty state at the next start; or empty."""
+class Had:
+    """Our own HAD: what it said last, and what it waits for."""
 
-    loss: str = ""
-    empty: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Claim:
-    """A peer's statement that `line` had all of the leader's state at `at` (on our clock)."""
-
-    line: Line
-    at: Millis
-    knows: Term  # The highest term that the peer knew to have had a leader.
-    leader: bool  # It led when it said so.
-
-
-@dataclass(frozen=True, slots=True)
-class Fork:
-    """Our copy went on under a new leadership. Some peers may still have writes that it lacks."""
-
-    at: Millis  # The copy had all writes of earlier leaders up to this instant.
-    seen_at: Millis  # When we learned of the new leadership.
-    peers: tuple[Name, ...]  # They have not been seen with a version of it, or of a later one.
-
-
-@dataclass(frozen=True, slots=True)
-class State:
-    now: Millis  # Of the last step.
-    began: Millis  # When this run began.
-    peers: tuple[Peer, ...]
-    held: Line | None = None  # The last version installed in the live files or taken of them.
-    torn: bool = False  # The held version can no longer be rebuilt from this disk.
-    known: Version | None = None  # The newest version ever heard of.
-    # Our term in which the live files were last written. They are then authoritative, and their
-    # changes are our next version. NO_TERM: they are a copy.
-    author: Term = NO_TERM
-    wrote: Term = NO_TERM  # Our last leadership, if all that we wrote in it is still here.
-    told: Told = Told(None)  # HAD's last message.
-    named: bool = False  # HAD has named a leader since it connected, so it will see its end.
+    told: Told = Told(None)
+    named: bool = False  # It has named a leader since it connected, so it will see its end.
+    # It is not connected. This member may still lead, and HAD may come back until this instant.
+    away_until: Millis = LONG_AGO
+    preparing: Preparing | None = None
+    refused: str = ""  # Why the last Prepare of this leadership failed: said once.
+    given_up: Version | None = None  # The last Prepare reported this version as lost.
+    flushing: Flushing | None = None
     flushed: bool = False  # The controllee is dead, and its last write is in `held`.
-    live: Live = Live()
-    received: Line | None = None  # Fetched, not installed yet.
-    work: Work | None = None  # The running work.
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """The work on files: the piece that runs, and how the last ones went."""
+
+    work: Work | None = None
     since: Millis = LONG_AGO  # When it began.
+    covers: Millis = LONG_AGO  # It includes all writes before this instant.
     unwanted: bool = False  # It was cancelled.
     serial: int = 0  # The id of the last work of this run.
     again_at: Millis = LONG_AGO  # No work on our own files before then …
     failures: int = 0  # … because so many pieces in a row failed, …
     trouble: str = ""  # … for this reason.
-    look_due: Millis = Millis(0)  # REPLICATION_INTERVAL.
-    kept: tuple[Millis, ...] = ()  # When lines were set aside here lately.
-    preparing: Preparing | None = None
-    flushing: Flushing | None = None
-    consent: Consent = Consent()
-    emptied: str = ""  # The reason of the consent, if the controllee was started without state.
-    # The live files began empty, so they do not continue `held`. Unlike the consent, this lasts
-    # until they are a version or are replaced.
-    began_empty: bool = False
-    given_up: Version | None = None  # The last Prepare reported this version as lost.
-    restoring: AskRestore | None = None  # Is answered when it is done.
+    saved_at: tuple[Millis, ...] = ()  # When the last few installations saved something.
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """An operator's reasons for what he has accepted; or empty."""
+
+    loss: str = ""  # The next start may lack changes.
+    empty: str = ""  # The next start may be without state.
+    unsaved: str = ""  # The next replacement need not be saved if there is no room.
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """Which leaderships there have been."""
+
+    # The highest that another member leads or has led, or that we led and whose writes we lost.
+    highest_foreign: Term = NO_TERM
+    highest_own: Term = NO_TERM  # The highest that we were told to lead in this run.
+    without_start: Term = NO_TERM  # Our last one that HAD ended without starting a controllee.
+    rumoured: Term = NO_TERM  # One of ours that peers know of, and HAD has not named …
+    rumoured_at: Millis = LONG_AGO  # … since this instant.
+
+
+@dataclass(frozen=True, slots=True)
+class Leadership:
+    """Whether somebody may be writing. The lag stands still while nobody is."""
+
+    exists: bool = False  # The pool has a leader that may write.
+    lost_at: Millis = LONG_AGO  # Otherwise: since when it has none.
+    end_seen: bool = False  # `lost_at` is a known end of a leadership, not just this run's start.
+    own_end: Millis = LONG_AGO  # When our last controllee was gone, if this run saw that.
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """What a peer's advert proves once we hold `line`. Times are on our clock."""
+
+    peer: Name
+    line: Line
+    complete_at: Millis  # `line` had all that the peer had then.
+    current_at: Millis  # `line` had all of the pool's state then, …
+    knows: Term  # … if nobody led after this term.
+    leads: bool  # The peer led that term when it said so.
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    """What the peers, HAD and the disk were told last, and when they are told again."""
+
+    advert: Advert | None = None  # Without ages and `echoes`.
+    advert_due: Millis = LONG_AGO
     asks: int = 0  # Counts our questions to the peers.
-    verified_at: Millis = LONG_AGO  # The leader's live state was in our `held` then.
-    verified_in: Term = NO_TERM  # The term whose leader said so; a later one may correct it.
-    # A leader after `verified_in` may have writes from this instant on that our copy lacks: no peer
-    # is known to have a version that we took since, or a peer named in `forks` has led.
-    forked_at: Millis | None = None
-    forks: tuple[Fork, ...] = ()  # Of the last leaderships, oldest first.
-    saved_at: Millis = LONG_AGO  # All that our own controllees wrote by then is in `held`.
-    # HAD is not connected. This member may still lead, and HAD may come back until this instant.
-    orphaned_until: Millis = LONG_AGO
-    left_at: Millis = LONG_AGO  # Our last controllee was gone then, and nobody led after it.
-    slept_at: Millis = LONG_AGO  # We were frozen after that, …
-    woke_at: Millis = LONG_AGO  # … until then.
-    led: bool = False  # The pool has a leader that may write.
-    lost_at: Millis = LONG_AGO  # Otherwise: since when it has none. The lag stands still.
-    ended: bool = False  # `lost_at` is a known end of a leadership, not just this run's start.
-    # The highest term that another member leads or has led, or that we led before our store was
-    # lost.
-    others: Term = NO_TERM
-    rumour: tuple[Term, Millis] = (NO_TERM, LONG_AGO)  # A term of ours that peers know, since when.
-    ours: Term = NO_TERM  # The highest that we were told to lead in this run.
-    unused: Term = NO_TERM  # Our last leadership that HAD ended without starting a controllee.
-    synced: bool = False  # This run has followed a leader, or led, so it has missed nothing.
-    claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
-    vouched: Claim | None = None  # The best claim of a non-leader about a version in `held`.
-    beat_due: Millis = LONG_AGO
+    report: Replica | None = None
     report_due: Millis = LONG_AGO
+    # The last note: the version that we lack, the highest foreign term, whether the age is known.
+    note: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
     note_due: Millis = LONG_AGO
-    announced: Advert | None = None  # The last advert, without ages and `echoes`.
-    reported: Replica | None = None
+    provenance: Provenance | None = None
+
+
+class State(Frozen):
+    now: Millis  # Of the last step.
+    began: Millis  # When this run began.
+    peers: tuple[Peer, ...]
+
+    # On disk.
+    held: Line | None  # The last version installed in the live files or taken of them.
+    received: Line | None  # Fetched, not installed yet.
+    known: Version | None  # The newest version ever heard of.
+    provenance: Provenance
+    lag: LagRecord
+    terms: Terms
+
+    # Of this run.
+    live: Live
+    had: Had
+    leadership: Leadership
+    sent: Sent
+    job: Job = Job()
+    torn: bool = False  # The held version can no longer be rebuilt from this disk.
+    claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
+    consent: Consent = Consent()
+    restoring: AskRestore | None = None  # Is answered when it is done.
+    shares_with: tuple[Name, ...] = ()  # Members whose live files are ours, too.
     warned: tuple[Warned, ...] = ()
-    # The last note: the version that we lack, `others`, and whether the copy's age is known.
-    noted: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
-    refused: str = ""  # Why the last Prepare of this leadership failed: said once.
+
+    @property
+    def role(self) -> Role:
+        had = self.had
+        if had.preparing is not None:
+            return Role.PREPARING
+        if had.flushing is not None:
+            return Role.FLUSHING
+        if not self.writes:
+            return Role.ELECTED if self.leads else Role.STANDBY
+        return Role.STOPPED if had.told.stopped or had.flushed or had.refused else Role.WRITING
 
     @property
     def leads(self) -> bool:
-        return self.told.leads
+        return self.had.told.leads
 
     @property
     def writes(self) -> bool:
         """A controllee was started on the live files in the current leadership."""
-        return self.told.leads and self.told.started
-
-    @property
-    def runs(self) -> bool:
-        """That controllee still runs, as far as we know: HAD is not preparing a restart."""
-        return self.writes and self.preparing is None and not self.refused
+        return self.had.told.leads and self.had.told.started
 
     @property
     def orphaned(self) -> bool:
         """HAD is away, but a controllee may still write to the live files."""
-        return self.now < self.orphaned_until
+        return self.now < self.had.away_until
 
     @property
-    def accepts_empty(self) -> str:
-        """The operator's reason why the controllee may run without state; empty if it may not."""
-        return self.emptied or self.consent.empty
+    def clean(self) -> bool:
+        """The live files are known to equal the held version."""
+        return self.live.looked and not self.live.dirty
 
     @property
     def version(self) -> Version | None:
@@ -251,17 +289,37 @@ class State:
     def peer(self, name: Name) -> Peer | None:
         return next((peer for peer in self.peers if peer.name == name), None)
 
-    def with_peer(self, peer: Peer) -> Self:
-        peers = tuple([peer if one.name == peer.name else one for one in self.peers])
-        return replace(self, peers=peers)
-
 
 @dataclass(frozen=True, slots=True)
 class Decision:
     state: State
     effects: tuple[Effect, ...] = ()
 
-    def then(self, go_on: Callable[[State], "Decision"]) -> "Decision":
-        """Chain the next decision to this one."""
-        after = go_on(self.state)
-        return Decision(after.state, self.effects + after.effects) if self.effects else after
+
+class Draft(State, frozen=False):
+    """The state while one step changes it, and the effects so far. It never leaves that step.
+
+    A function that takes a Draft may change it; one that takes a State only reads.
+    """
+
+    effects: tuple[Effect, ...] = ()  # Its only own field: `decision` cuts off the last one.
+
+    @classmethod
+    def of(cls, state: State) -> Self:
+        return cls(*astuple(state))
+
+    def decision(self) -> Decision:
+        return Decision(State(*astuple(self)[:-1]), self.effects)
+
+    def do(self, *effects: Effect) -> None:
+        self.effects += effects
+
+    def tell(self, matter: Matter, words: str, version: Version | None = None) -> None:
+        """A line for the log."""
+        self.do(Emit(matter, words, version))
+
+    def warn(self, matter: Matter, words: str, version: Version | None = None) -> None:
+        self.do(Emit(matter, words, version, warning=True))
+
+    def update_peer(self, peer: Peer) -> None:
+        self.peers = tuple([peer if one.name == peer.name else one for one in self.peers])

@@ -4,15 +4,16 @@ A leader whose controllee runs takes versions. A new leader prepares the start (
 Every other member brings its copy up to date:
 
 1. Compare all files, once per run and every REPLICATION_INTERVAL.
-2. Make a version of its own controllee's last writes; no other member can.
-3. Fetch and install a newer version, and keep aside the changes that it lacks.
+2. Make a version of its own files, if they are the state (provenance.py); no other member can.
+3. Fetch and install a newer version, and save what that does not continue (saving.py).
 4. Reinstall the held version if the copy was damaged; fetch it if this disk has lost parts of it.
 """
 
 from collections.abc import Callable
+from typing import assert_never
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines
+from hadelect.core.replication import lines, provenance, saving
 from hadelect.core.replication.effects import (
     Cancel,
     Fetch,
@@ -23,84 +24,114 @@ from hadelect.core.replication.effects import (
     Snapshot,
     Work,
 )
-from hadelect.core.replication.state import Decision, ReplicationRules, State
-from hadelect.core.versions import Line, newer
-from hadelect.core.vocabulary import Millis, Name
+from hadelect.core.replication.events import AskRestore
+from hadelect.core.replication.records import Phase
+from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
+from hadelect.core.versions import BreakCause, Line, newer
+from hadelect.core.vocabulary import Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
 
-MOST_ASIDES = 3  # Per REPLICATION_INTERVAL, so that writes on a standby cannot fill the disk.
-TRIES = 3  # Attempts; after so many failed last snapshots the files are kept aside instead.
+MOST_SAVES = 3  # Per REPLICATION_INTERVAL, so that writes on a standby cannot fill the disk.
+TRIES = 3  # Attempts; after so many failed last snapshots the files are saved instead.
 
 
-def begin(state: State, make: Make) -> Decision:
+def begin(state: Draft, make: Make) -> None:
     """Begin a piece of work under the next id."""
-    number = state.serial + 1
+    number, live = state.job.serial + 1, state.live
     work = make(number)
     # A write that has not settled may continue while the files are read.
-    touched = state.live.dirty and not state.live.due
-    live = replace(state.live, touched=touched)
-    if isinstance(work, Snapshot | Look):
-        live = replace(live, due=False)
+    touched = live.dirty and not live.due and not isinstance(work, Look)
+    due = live.due and not isinstance(work, Snapshot | Look)
+    state.live = replace(live, touched=touched, due=due)
     if isinstance(work, Fetch):
-        state = replace(state, received=None)  # The shadow holds only one version.
-    state = replace(state, serial=number, work=work, since=state.now, unwanted=False, live=live)
-    return Decision(state, (work,))
+        state.received = None  # The shadow holds only one version.
+    reads_all = isinstance(work, Snapshot) and work.full
+    covers = state.now if reads_all else live.checked_at
+    state.job = replace(
+        state.job, work=work, serial=number, since=state.now, covers=covers, unwanted=False
+    )
+    state.do(work)
 
 
-def begin_next(rules: ReplicationRules, state: State) -> Decision:
+def begin_next(rules: ReplicationRules, state: Draft) -> None:
     """Begin the next piece, if none is under way and there is one."""
-    if state.work is not None:
-        return cancel_unwanted_fetch(state)
-    make = next_work(rules, state)
-    return begin(state, make) if make else Decision(state)
+    running = state.job.work
+    if running is None:
+        if make := next_work(rules, state):
+            begin(state, make)
+    elif isinstance(running, Fetch) and state.writes and not state.torn:
+        cancel(state)  # A leader needs no fetch, unless its own state is damaged.
 
 
-def cancel_unwanted_fetch(state: State) -> Decision:
-    """A leader needs no fetch, unless its own state is damaged."""
-    if state.unwanted or state.torn or not state.writes or not isinstance(state.work, Fetch):
-        return Decision(state)
-    return cancel(state)
-
-
-def cancel(state: State) -> Decision:
-    assert state.work is not None
-    return Decision(replace(state, unwanted=True), (Cancel(state.work.id),))
+def cancel(state: Draft) -> None:
+    job = state.job
+    if job.work is not None and not job.unwanted:
+        state.job = replace(job, unwanted=True)
+        state.do(Cancel(job.work.id))
 
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
-    rested = state.now >= state.again_at
-    if state.flushing is not None:
-        return last_version(rules, state) if rested and not state.flushing.snapped else None
-    if state.writes:
-        return next_version(rules, state) if rested and not state.flushed else None
     if state.restoring is not None:
-        return restoring(rules, state)
-    if state.leads:
-        return None  # Its controllee may be started at any moment.
-    own = work_on_own_files(rules, state) if rested else None
-    return own or fetch_newer(rules, state)
+        return restore(rules, state, state.restoring)
+    role, rested = state.role, state.now >= state.job.again_at
+    match role:
+        case Role.STANDBY:
+            own = work_on_own_files(rules, state) if rested else None
+            return own or fetch_newer(rules, state)
+        case Role.ELECTED | Role.PREPARING:
+            return None
+        case Role.WRITING:
+            return next_version(rules, state) if rested else None
+        case Role.STOPPED:
+            return version_of_stopped(rules, state) if rested and not state.had.flushed else None
+        case Role.FLUSHING:
+            taken = state.had.flushing is not None and state.had.flushing.snapped
+            return last_version(rules, state) if rested and not taken else None
+        case _:
+            assert_never(role)
+
+
+def look(state: State) -> Make:
+    dated = state.live.cut_before is not None
+    exact = dated or state.provenance.phase is Phase.RUNNING
+    return lambda number: Look(number, exact, dated)
 
 
 # --- A leader's versions ---
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    term = state.told.term
-    if not lines.continues(state, term):
+    if not lines.may_write(state, state.had.told.term):
         return None
-    if state.emptied:  # The controllee was not started on the held version.
-        return snapshot(rules, state, full=True)
-    full = state.held is None or state.now >= state.look_due
+    full = state.held is None or state.now >= state.live.look_due
+    full = full or state.provenance.gap is BreakCause.EMPTY_START
     take = full or state.live.due
     return mark(rules, state) or (snapshot(rules, state, full=full) if take else None)
 
 
+def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
+    """In a pause, an administrator may work on the leader's files."""
+    if not state.live.looked or state.now >= state.live.look_due:
+        return look(state)
+    take = provenance.has_unsaved_writes(state) and state.live.due
+    return snapshot(rules, state, full=True) if take else None
+
+
+def last_version(rules: ReplicationRules, state: State) -> Make | None:
+    """The controllee has ended: take a full snapshot of its files."""
+    if not state.live.looked and state.provenance.phase is not Phase.RUNNING:
+        return look(state)
+    if not provenance.are_ours(state):
+        return None
+    return mark(rules, state) or snapshot(rules, state, full=True)
+
+
 def mark(rules: ReplicationRules, state: State) -> Make | None:
     """The first version of a leadership, or the first after those of an earlier run in it."""
-    term = state.author
+    term = state.provenance.term
     onto = lines.line_to_continue(rules, state, term)
-    if state.held is None or onto is None or state.began_empty or state.failures:
+    if state.held is None or onto is None or state.provenance.gap or state.job.failures:
         return None
     if onto.version.term == term and onto.version == state.version:
         return None
@@ -108,66 +139,74 @@ def mark(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
-    onto = lines.line_to_continue(rules, state, state.author)
-    return lambda number: Snapshot(number, onto, state.author, full, bool(state.emptied))
-
-
-def last_version(rules: ReplicationRules, state: State) -> Make:
-    """The controllee has ended: take a full snapshot of its files."""
-    return mark(rules, state) or snapshot(rules, state, full=True)
+    term, gap = state.provenance.term, state.provenance.gap
+    onto = lines.line_to_continue(rules, state, term)
+    empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
+    return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved)
 
 
 # --- A copy ---
 
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
-    if not state.live.looked or state.now >= state.look_due:
-        return Look
-    hopeless = state.failures >= TRIES and lines.best(rules, state)[1] is not None
-    if has_unsaved_writes(state) and state.live.due and not hopeless:
+    if state.shares_with:
+        return None  # Another member's controllee may be writing to them.
+    if not state.live.looked or state.now >= state.live.look_due:
+        return look(state)
+    if state.live.due and should_take_own_files(rules, state):
         return snapshot(rules, state, full=True)
     mends = state.torn and state.received == state.held
     if state.received is not None and (mends or newer(state.received.version, state.version)):
-        return install(rules, state, state.received)
+        return install_unless_in_use(rules, state, state.received)
     return repair(rules, state)
 
 
-def has_unsaved_writes(state: State) -> bool:
-    """Whether our controllee's last writes are in no version, and no later leader's has come."""
-    live, got = state.live, state.received
-    overtaken = got is not None and got.version.term > state.author
-    ours = bool(state.author) and lines.continues(state, state.author) and not overtaken
-    return ours and live.looked and live.dirty and not live.missing
+def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
+    """Whether to make a version of them. A break waits: it is needless if another has led since."""
+    if not provenance.has_unsaved_writes(state):
+        return False
+    superseded = lines.best(rules, state)[1] is not None
+    if state.provenance.gap is not None:
+        return lines.has_heard_all(rules, state) and not superseded
+    return not (superseded and state.job.failures >= TRIES)
 
 
-def install(
-    rules: ReplicationRules, state: State, line: Line, *, bounded: bool = True
-) -> Make | None:
-    aside = lines.reason_to_set_aside(state, line)
-    truth = state.orphaned and not state.live.missing  # A leader may be about to continue on them.
-    again = state.live.dirty and too_many_asides(rules, state)  # A lost line is always kept.
-    if aside and bounded and (truth or again):
-        return None
-    return lambda number: Install(number, line, aside)
+def install(state: State, line: Line) -> Make:
+    live, held = saving.of_live(state, line), saving.of_held(state, line)
+    unsaved = bool(state.consent.unsaved)
+    return lambda number: Install(number, line, live, held, unsaved)
 
 
-def too_many_asides(rules: ReplicationRules, state: State) -> bool:
-    lately = [at for at in state.kept if state.now < at + rules.interval_ms]
-    return len(lately) >= MOST_ASIDES
+def install_unless_in_use(rules: ReplicationRules, state: State, line: Line) -> Make | None:
+    """Wait while a leader may be about to go on with our files, or a stranger keeps writing."""
+    loses = saving.of_live(state, line) or saving.of_held(state, line)
+    may_go_on = state.orphaned and not state.live.missing
+    again = state.live.dirty and saves_too_often(rules, state)
+    return None if loses and (may_go_on or again) else install(state, line)
+
+
+def saves_too_often(rules: ReplicationRules, state: State) -> bool:
+    lately = [at for at in state.job.saved_at if state.now < at + rules.interval_ms]
+    return len(lately) >= MOST_SAVES
 
 
 def repair(rules: ReplicationRules, state: State) -> Make | None:
-    """Reinstall the held version if files are missing, or were written while another leads."""
-    damaged = state.live.missing or (state.live.dirty and state.led and not state.author)
+    """Reinstall the held version if the live files are not the state.
+
+    While nobody leads, changed files stay: an operator may be about to adopt them.
+    """
+    crashed = state.provenance.phase is Phase.CRASHED and lines.has_heard_all(rules, state)
+    changed = state.live.dirty and not provenance.are_ours(state)
+    damaged = state.live.missing or (changed and (state.leadership.exists or crashed))
     line, holder = lines.best(rules, state)
     if line is None or holder is not None or not damaged:
         return None
-    return install(rules, state, line)
+    return install_unless_in_use(rules, state, line)
 
 
 def fetch_newer(rules: ReplicationRules, state: State) -> Make | None:
     line, holder = lines.best(rules, state)
-    if line is None or holder is None:
+    if line is None or holder is None or state.shares_with:
         return None
     if state.received is not None and not newer(line.version, state.received.version):
         return None
@@ -181,12 +220,20 @@ def fetch(source: Name, line: Line) -> Make:
 # --- An operator's restore ---
 
 
-def restoring(rules: ReplicationRules, state: State) -> Make:
-    asked = state.restoring
-    assert asked is not None
-    term = state.told.term if state.leads else state.author
-    onto = lines.line_to_continue(rules, state, term)
-    return lambda number: Restore(number, asked.version, onto, term)
+def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
+    term = term_to_restore_in(rules, state)
+    onto, unsaved = lines.line_to_continue(rules, state, term), bool(state.consent.unsaved)
+    return lambda number: Restore(number, asked.source, onto, term, unsaved)
+
+
+def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
+    """One of ours that is not below any known one, so that the new version is the newest.
+
+    The next leader's versions carry a higher term still (core/replica_gate.py).
+    """
+    own = max(state.provenance.term, state.had.told.term if state.leads else Term(0))
+    last = lines.last_term(state)
+    return own if own and own >= last else next_term(last, rules.seat)
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:

@@ -9,17 +9,28 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
 
-from hadelect.core.replication import effects, events
-from hadelect.core.replication.effects import carry_out
+from hadelect.core.replication import effects, events, saving
+from hadelect.core.replication.effects import Concern, Save, carry_out
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.policy import boot, step, wake_at
+from hadelect.core.replication.records import Provenance, shifted
 from hadelect.core.replication.state import ReplicationRules, State
-from hadelect.core.versions import Line, Replica, Version, continued, newest
+from hadelect.core.versions import (
+    BreakCause,
+    Line,
+    Replica,
+    Version,
+    as_break,
+    continued,
+    continues,
+    newest,
+)
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 Content = frozenset[int]
 A, B, C = (Name(f"cm{number}") for number in (1, 2, 3))
 EMPTY: Content = frozenset()
+CHECK_MS = 500  # Between two checks of a leader's files.
 
 
 def digest_of(content: Content) -> str:
@@ -49,9 +60,19 @@ class Disk:
     torn: bool = False  # What is held is not whole here any more.
     received: Line | None = None
     asides: list[Content] = field(default_factory=list)
+    saves: list[Save] = field(default_factory=list)  # Of each of `asides`.
+    no_room_to_save: bool = False
+    other_directory: bool = False
+    changed_at: Millis = Millis(0)  # The live files.
+    boot: int = 0
+    provenance: tuple[Provenance, Millis, int] | None = None  # With its time and boot.
     note: effects.Note = field(default_factory=lambda: effects.Note(None, UNKNOWN_MS))
     noted_at: Millis = Millis(0)
     number: int = field(default_factory=count(1).__next__)  # Of the store.
+
+
+class NoRoomToSave(Exception):
+    pass
 
 
 class Daemon:
@@ -71,12 +92,29 @@ class Daemon:
         self.unsettled = False
         self.waived = False
         self.after_switch: Callable[[], None] = lambda: None
-        note = disk.note
-        age = Millis(note.age_ms + pool.now - disk.noted_at)
-        found = events.Found(disk.held, note.known, age, note.others, disk.received, disk.number)
-        decided = boot(self.rules, found, pool.now)
+        self.blind = False  # Nothing checks its files.
+        decided = boot(self.rules, self.found(), pool.now)
         self.state: State = decided.state
         carry_out(decided.effects, self)
+
+    def found(self) -> events.Found:
+        disk, now = self.disk, self.pool.now
+        note, since = disk.note, now - disk.noted_at
+        record, written_at, boot = disk.provenance or (None, disk.noted_at, disk.boot)
+        return events.Found(
+            disk.held,
+            note.known,
+            Millis(note.age_ms + since),
+            note.others,
+            disk.received,
+            disk.number,
+            lag=note.lag and shifted(note.lag, -since),
+            lag_of=note.lag_of,
+            provenance=record,
+            provenance_ms=Millis(now - written_at),
+            rebooted=boot != disk.boot,
+            in_use=self.writing,
+        )
 
     def feed(self, event: events.Event) -> None:
         decided = step(self.rules, self.state, event, self.pool.now)
@@ -90,8 +128,6 @@ class Daemon:
         assert not self.work, "one piece at a time"
         self.pool.begun.append((self.name, effect))
         self.work.append(effect)
-
-    look = mark = snapshot = fetch = install = restore = begin
 
     def cancel(self, effect: effects.Cancel) -> None:
         self.cancelled.add(effect.id)
@@ -114,6 +150,9 @@ class Daemon:
     def answer(self, effect: effects.Answer) -> None:
         self.answers.append(effect)
 
+    def persist(self, effect: effects.Persist) -> None:
+        self.disk.provenance = (effect.provenance, self.pool.now, self.disk.boot)
+
     def note(self, effect: effects.Note) -> None:
         self.disk.note, self.disk.noted_at = effect, self.pool.now
 
@@ -129,6 +168,7 @@ class Daemon:
     def write(self, number: int, *, seen: bool = True, settled: bool = True) -> None:
         """Somebody writes to the live files."""
         self.disk.live = (self.disk.live or EMPTY) | {number}
+        self.disk.changed_at = self.pool.now
         if seen:
             self.feed(events.Changed(settled=False))
             self.unsettled = True
@@ -138,6 +178,12 @@ class Daemon:
     def lose_live(self) -> None:
         """Somebody removes the live files."""
         self.disk.live = None
+        self.feed(events.Changed(settled=True))
+
+    def put_live(self, *numbers: int) -> None:
+        """Somebody replaces the live files."""
+        self.disk.live, self.disk.changed_at = frozenset(numbers), self.pool.now
+        self.feed(events.Changed(settled=False))
         self.feed(events.Changed(settled=True))
 
     def settle(self) -> None:
@@ -155,7 +201,11 @@ class Daemon:
         if failure is not None:
             self.feed(events.Failed(effect.id, failure, f"it is {failure.value}"))
             return
-        self.feed(self.outcome(effect))
+        try:
+            answer = self.outcome(effect)
+        except NoRoomToSave:
+            answer = events.Failed(effect.id, events.Failure.NO_ROOM_TO_SAVE, "there is no room")
+        self.feed(answer)
 
     def outcome(self, effect: effects.Work) -> events.Event:
         disk = self.disk
@@ -163,7 +213,11 @@ class Daemon:
         match effect:
             case effects.Look():
                 missing = "gone" if not disk.live and held else ""
-                return events.Looked(effect.id, (disk.live or EMPTY) != held, missing)
+                dirty = (disk.live or EMPTY) != held
+                disk.other_directory &= dirty
+                changed = Millis(self.pool.now - disk.changed_at)
+                other = disk.other_directory
+                return events.Looked(effect.id, dirty, missing, self.writing, other, changed)
             case effects.Mark():
                 return events.Marked(effect.id, self.hold(self.next(effect, held), held))
             case effects.Snapshot():
@@ -182,18 +236,42 @@ class Daemon:
         return line
 
     def next(
-        self, effect: effects.Mark | effects.Snapshot | effects.Restore, content: Content
+        self,
+        effect: effects.Mark | effects.Snapshot | effects.Restore,
+        content: Content,
+        gap: BreakCause | None = None,
     ) -> Line:
-        return continued(effect.onto, effect.term, digest_of(content), self.disk.number)
+        return as_break(
+            continued(effect.onto, effect.term, digest_of(content), self.disk.number), gap
+        )
+
+    def save(
+        self, content: Content | None, how: Save | None, *, unsaved: bool
+    ) -> tuple[events.Saved, ...]:
+        disk = self.disk
+        if how is None or not content or (disk.no_room_to_save and unsaved):
+            return ()
+        if disk.no_room_to_save:
+            raise NoRoomToSave
+        parted_at = disk.changed_at if how.parted_ms is None else self.pool.now - how.parted_ms
+        if disk.changed_at - parted_at > effects.LEFTOVER_MS:
+            how = Save(how.because, Concern.ALARM)
+        disk.asides.append(content)
+        disk.saves.append(how)
+        name = f"copy-{len(disk.asides)}"
+        return (events.Saved(name, how.because, how.concern is Concern.ALARM),)
 
     def snapped(self, effect: effects.Snapshot, held: Content) -> events.Event:
-        live = self.disk.live or EMPTY
+        live, gap = self.disk.live or EMPTY, effect.gap
         if not live and held and not effect.empty:
             return events.Failed(effect.id, events.Failure.EMPTY, "gone")
         if self.disk.held and live == held:
-            return events.Snapped(effect.id, None)
+            return events.Snapped(effect.id, None, self.writing)
+        saved = self.save(held, gap and saving.before_break(gap), unsaved=effect.unsaved)
         self.disk.received = None  # It was where the new version is copied to.
-        return events.Snapped(effect.id, self.hold(self.next(effect, live), live))
+        self.disk.other_directory = False
+        line = self.hold(self.next(effect, live, gap), live)
+        return events.Snapped(effect.id, line, self.writing, saved)
 
     def fetched(self, effect: effects.Fetch) -> events.Event:
         up = frozenset({self.name, effect.source}) in self.pool.streams
@@ -216,23 +294,37 @@ class Daemon:
         if disk.torn:
             return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
         new = disk.kept[effect.line.version]
-        aside = ""
-        if effect.aside and disk.live:
-            disk.asides.append(disk.live)
-            aside = f"aside/{len(disk.asides)}"
-        self.pool.replaced(disk, new)
+        held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
+        saved = self.save(held, effect.save_held, unsaved=effect.unsaved)
+        held_stays = effect.save_held or continues(effect.line, disk.held)
+        if not live <= new | (held if held_stays else EMPTY):
+            saved = self.save(live, effect.save_live, unsaved=effect.unsaved) + saved
+        if not (disk.no_room_to_save and effect.unsaved):
+            self.pool.replaced(disk, new)
         disk.live, disk.held, disk.received = new, effect.line, None
+        disk.changed_at, disk.other_directory = self.pool.now, False
         self.after_switch()  # Before it is answered.
         self.after_switch = lambda: None
-        return events.Installed(effect.id, aside)
+        return events.Installed(effect.id, saved)
 
     def restored(self, effect: effects.Restore) -> events.Event:
+        disk = self.disk
         if self.writing:
             return events.Failed(effect.id, events.Failure.LOCKED, "a controllee runs")
-        new = self.disk.kept[effect.version]
-        self.pool.given_up |= (self.disk.live or EMPTY) - new
-        self.disk.live = new
-        return events.Restored(effect.id, self.hold(self.next(effect, new), new))
+        held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
+        match effect.source:
+            case None:
+                new = live
+            case str():
+                new = disk.asides[int(effect.source.removeprefix("copy-")) - 1]
+            case version:
+                new = disk.kept[version]
+        how = saving.before_break(effect.cause)
+        replaced = [content for content in dict.fromkeys((live, held)) if content != new]
+        saved = [one for it in replaced for one in self.save(it, how, unsaved=effect.unsaved)]
+        disk.live, disk.received, disk.other_directory = new, None, False
+        line = self.hold(self.next(effect, new, effect.cause), new)
+        return events.Restored(effect.id, line, tuple(saved))
 
 
 class Pool:
@@ -248,6 +340,7 @@ class Pool:
         self.daemons: dict[Name, Daemon] = {}
         self.given_up: set[int] = set()  # By operators.
         self.serial = 0
+        self.elected: dict[Term, Millis] = {}
         self.begun: list[tuple[Name, effects.Work]] = []
 
     # --- referees ------------------------------------------------------------------------------
@@ -256,8 +349,9 @@ class Pool:
         assert self.places.setdefault(version.place, version.digest) == version.digest
 
     def replaced(self, disk: Disk, new: Content) -> None:
-        lost = (disk.live or EMPTY) - new - self.given_up
-        assert not lost or any(lost <= aside for aside in disk.asides), f"{lost} lost"
+        for old in (disk.live or EMPTY, disk.kept[disk.held.version] if disk.held else EMPTY):
+            lost = old - new - self.given_up
+            assert not lost or any(lost <= aside for aside in disk.asides), f"{lost} lost"
 
     # --- what happens --------------------------------------------------------------------------
 
@@ -320,11 +414,14 @@ class Pool:
         self.run(work=work)
         while True:
             daemons = self.daemons.values()
-            due = min((wake_at(one.rules, one.state) for one in daemons), default=end + 1)
+            check_at = (self.now // CHECK_MS + 1) * CHECK_MS
+            due = min([check_at, *(wake_at(one.rules, one.state) for one in daemons)])
             if due > end:
                 break
             self.now = Millis(max(due, self.now))
             for one in list(self.daemons.values()):
+                if due == check_at and one.state.writes and not one.blind:
+                    one.feed(events.Checked(self.now))
                 if wake_at(one.rules, one.state) <= self.now:
                     one.feed(events.Tick())
             self.run(work=work)
@@ -332,11 +429,21 @@ class Pool:
 
     # --- HAD -----------------------------------------------------------------------------------
 
-    def tell(self, leader: Name | None, number: Term = NO_TERM, *, started: bool = True) -> None:
+    def tell(
+        self,
+        leader: Name | None,
+        number: Term = NO_TERM,
+        *,
+        started: bool = True,
+        stopped: bool = False,
+    ) -> None:
         """All HADs know the leader."""
+        since = self.elected.setdefault(number, self.now)
         for name, one in self.daemons.items():
-            leads = name == leader
-            one.feed(events.Told(leader, number, leads=leads, started=leads and started))
+            told = events.Told(leader, number)
+            if name == leader:
+                told = events.Told(leader, number, True, started, stopped, since)
+            one.feed(told)
 
     def prepare(
         self, name: Name, number: Term, known: Version | None = None

@@ -7,8 +7,9 @@ from hadelect.core.replica_gate import told_of
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Mark, Matter, Snapshot
 from hadelect.core.replication.events import Advert, Failure
+from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
-from hadelect.core.versions import Replica, Version
+from hadelect.core.versions import BreakCause, Replica, Version
 from tests.core.replication.policies import A, B, C, Content, Disk, Pool, said, term, warned
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
 from tests.core.replication.test_preparing import answered, bereft
@@ -47,7 +48,7 @@ def test_a_restart_of_what_began_on_nothing_needs_no_consent_of_its_own() -> Non
     answer = pool.answer(B, 77)
     assert answer
     assert answer.ok
-    assert answer.because == "started on nothing (gone), accepted: begin anew (ann)"
+    assert answer.because.endswith("(gone), accepted: at the first start of this leadership")
     assert pool.disks[B].live is None
 
 
@@ -76,7 +77,7 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     way = "`hadelect handover --force --reason WHY`: the next start brings 64.2 back"
     assert daemon.replica.problem == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
-    assert daemon.answers[-1].text.endswith(f"a controllee runs here: {way}")
+    assert daemon.answers[-1].text.endswith(f"a controllee runs here; {way}")
     pool.wait(10_000)
     assert pool.live(B) == pool.live(C) == [1]
     pool.flush(A, FIRST, B)
@@ -86,17 +87,16 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
 
 
 def test_a_controllee_that_writes_on_after_its_files_were_deleted() -> None:
-    """Seed 100801: nobody can tell whether that was meant, and the way back is told."""
+    """Seed 100801: nobody can tell whether that was meant, so every member saves the state."""
     pool = leading()
     pool.daemons[A].lose_live()
     pool.wait(1_000)
-    pool.given_up = {1}
     pool.write(A, 5)
     pool.wait(10_000)
     assert pool.live(B) == [5]
-    told = said(pool.daemons[A], Matter.LOSS)
-    assert len(told) == 1
-    assert "`hadelect state restore 64.2` brings back" in told[0]
+    for disk in pool.disks.values():
+        assert disk.asides == [{1}]
+        assert disk.saves == [before_break(BreakCause.VANISHED)]
 
 
 def test_who_waited_for_a_consent_has_the_new_state_at_once() -> None:
@@ -111,7 +111,7 @@ def test_who_waited_for_a_consent_has_the_new_state_at_once() -> None:
     assert answered(pool, B, 2)[0]
     pool.run_controllee(B, SECOND)
     pool.daemons[C].fails.clear()
-    assert pool.daemons[C].state.again_at > pool.now
+    assert pool.daemons[C].state.job.again_at > pool.now
     pool.write(B, 7)
     assert pool.live(C) == [7]
 
@@ -250,7 +250,7 @@ def test_a_version_that_is_heard_of_too_late() -> None:
     late = Version(FIRST, 3, "1,2")
     pool.daemons[B].feed(events.Heard(C, Advert(line=pool.disks[C].held, known=late)))
     pool.run_controllee(B, SECOND)
-    words = f"started on {FIRST}.2: {FIRST}.3 was heard of too late, and goes aside"
+    words = f"started on {FIRST}.2: {FIRST}.3 was heard of too late, and is given up"
     assert said(pool.daemons[B], Matter.LOSS) == [words]
 
 
@@ -414,7 +414,7 @@ def test_members_without_memory_lead_a_lower_term_again() -> None:
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [2, 3]
     assert frozenset({1}) in pool.disks[C].asides
-    words = "started on 64.2: 194.2 was heard of too late, and goes aside"
+    words = "started on 64.2: 194.2 was heard of too late, and is given up"
     assert said(pool.daemons[A], Matter.LOSS) == [words]
 
 
@@ -483,6 +483,7 @@ def test_what_is_written_where_all_was_gone_is_nobodys_last_state() -> None:
     pool.daemons[A].fails.clear()
     pool.connect(A, B)
     pool.wait(11_000)
+    pool.lead(A, term(2))
     assert pool.live(A) == pool.live(B) == [1]
     assert frozenset({9}) in pool.disks[A].asides
 
@@ -500,6 +501,7 @@ def test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state() -> None:
     pool.running.discard(B)
     pool.stop(B)
     pool.start(A)
+    pool.wait(5_000)
     assert pool.version(A) == f"{FIRST}.3"
     pool.start(B)
     pool.wait(1_000)

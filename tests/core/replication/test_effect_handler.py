@@ -7,23 +7,25 @@ import pytest
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import carry_out
 from hadelect.core.replication.events import Advert
+from hadelect.core.replication.records import Provenance
 from hadelect.core.versions import Line, Replica, Version
 from hadelect.core.vocabulary import Millis, Name, Term
 
 LINE = Line(Version(Term(1), 1, "aa"))
 EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
-    (effects.Look(1), "look"),
-    (effects.Mark(1, LINE, Term(2)), "mark"),
-    (effects.Snapshot(1, None, Term(1), full=True), "snapshot"),
-    (effects.Fetch(1, Name("cm2"), LINE), "fetch"),
-    (effects.Install(1, LINE), "install"),
-    (effects.Restore(1, LINE.version, LINE, Term(2)), "restore"),
+    (effects.Look(1), "begin"),
+    (effects.Mark(1, LINE, Term(2)), "begin"),
+    (effects.Snapshot(1, None, Term(1), full=True), "begin"),
+    (effects.Fetch(1, Name("cm2"), LINE), "begin"),
+    (effects.Install(1, LINE), "begin"),
+    (effects.Restore(1, LINE.version, LINE, Term(2)), "begin"),
     (effects.Cancel(1), "cancel"),
     (effects.Announce(Name("cm2"), Advert()), "announce"),
     (effects.Report(Replica()), "report"),
     (effects.ErrandDone(1, ok=True), "errand_done"),
     (effects.Waive(), "waive"),
     (effects.Answer(1, ok=True, text=""), "answer"),
+    (effects.Persist(Provenance()), "persist"),
     (effects.Note(None, Millis(0)), "note"),
     (effects.Emit(effects.Matter.ROLE, "leads"), "emit"),
 )

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Mark, Note, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
-from hadelect.core.replication.lag import BLIND_MS, lag_ms
+from hadelect.core.replication.lag import FRESH_MS, age_ms, lag_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Millis, Name
@@ -18,37 +18,50 @@ def lag(pool: Pool, name: Name) -> int:
     """At this instant."""
     one = pool.daemons[name]
     one.feed(events.Tick())
-    return lag_ms(one.state)
+    return lag_ms(one.rules, one.state)
 
 
-def test_a_clean_leader_keeps_all_young() -> None:
-    """Its beat says so, twice a second."""
-    pool = leading()
-    pool.wait(10_250)
-    assert lag(pool, A) == 0
-    assert 0 < lag(pool, B) <= 500
+def age(pool: Pool, name: Name) -> int:
+    return age_ms(replace(pool.daemons[name].state, now=pool.now))
 
 
-def test_what_was_not_noticed_yet_is_counted() -> None:
-    """A write of this moment comes to the leader's daemon a moment later: no copy is younger."""
+def test_equal_copies_of_an_idle_pool_show_0() -> None:
     pool = leading()
     pool.wait(10_000)
-    ages = []
     for _ in range(60):
         pool.wait(17)
-        ages.append(lag(pool, B))
-    assert min(ages) >= BLIND_MS
+        assert lag(pool, A) == lag(pool, B) == pool.daemons[C].replica.lag_ms == 0
+
+
+def test_silence_of_the_files_proves_nothing() -> None:
+    """The leader's daemon cannot check them: all copies grow old, and HAD hears of it at once."""
+    pool = leading()
+    pool.wait(10_000)
+    pool.daemons[A].blind = True
+    pool.wait(FRESH_MS)
+    assert pool.daemons[B].replica.lag_ms == FRESH_MS
+    pool.wait(7_000)
+    assert lag(pool, B) == 8_000
+
+
+def test_a_write_ends_the_0_though_no_version_has_it() -> None:
+    pool = leading()
+    pool.wait(10_000)
+    pool.daemons[A].write(2, settled=False)
+    pool.wait(700, settled=False)
+    assert lag(pool, B) == 700
 
 
 def test_a_scrape_is_told_how_old_it_is_now() -> None:
     """Not how old it was when it was said last: a second ago, perhaps."""
     pool = leading()
     pool.wait(10_000)
-    daemon = pool.daemons[B]
-    at_the_last_step = lag_at(daemon.state, daemon.state.now)
-    assert lag_at(daemon.state, Millis(daemon.state.now + 700)) == at_the_last_step + 700
-    leader = pool.daemons[A].state
-    assert lag_at(leader, Millis(leader.now + 700)) == 0
+    later = Millis(pool.now + 1_700)
+    assert [lag_at(one.rules, one.state, later) for one in pool.daemons.values()] == [
+        0,
+        1_700,
+        1_700,
+    ]
 
 
 def test_it_counts_from_the_first_write_that_is_not_here() -> None:
@@ -163,14 +176,21 @@ def test_who_was_away_believes_who_was_there() -> None:
     assert lag(pool, C) <= 600
 
 
-def test_who_follows_believes_only_the_leader() -> None:
-    """A peer that lost the leader counts no further: its word is worth nothing here."""
+def test_two_copies_do_not_make_each_other_younger() -> None:
+    """Both have lost the leader, and each advert between them takes 300 ms."""
     pool = leading()
     pool.wait(10_000)
-    pool.mute |= {A}
-    pool.wait(10_000)
-    pool.daemons[C].feed(events.Heard(B, Advert(line=pool.disks[C].held)))
-    assert lag(pool, C) >= 10_000
+    pool.mute |= {A, B, C}
+    for _ in range(20):
+        pool.wait(700)
+        last = {name: pool.daemons[name].announced[-1].advert for name in (B, C)}
+        ages = {
+            name: replace(last[name], age_ms=Millis(age(pool, name)), sent_at=None) for name in last
+        }
+        pool.wait(300)
+        pool.daemons[B].feed(events.Heard(C, ages[C]))
+        pool.daemons[C].feed(events.Heard(B, ages[B]))
+    assert lag(pool, B) == lag(pool, C) == 20_000
 
 
 def test_a_restart_makes_nothing_younger() -> None:
@@ -636,6 +656,7 @@ def test_who_has_our_line_goes_on_from_it() -> None:
     pool = leading()
     led_apart(pool)
     pool.start(C)
+    pool.tell(B, SECOND)
     pool.wait(1_000)
     pool.running.discard(B)
     pool.tell(None)
@@ -683,9 +704,21 @@ def test_a_member_that_was_seen_with_our_line_continues_it(name: Name) -> None:
 
 
 @pytest.mark.parametrize("name", [B, C])
-def test_a_member_that_was_away_for_long_makes_no_copy_too_old(name: Name) -> None:
-    """After REPLICATION_MAX_LAG it cannot start on its own line without consent."""
-    assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) < 2_000
+def test_a_member_that_was_away_for_long_may_continue_its_own_line(name: Name) -> None:
+    """An operator may have let it start on that."""
+    assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) >= 322_000
+
+
+@pytest.mark.parametrize("name", [B, C])
+def test_a_restart_does_not_forget_who_never_had_our_line(name: Name) -> None:
+    """Seed 108651: the daemon was restarted, and a peer then said that A had led."""
+    pool = followed_a_fork(15_000)
+    pool.running.discard(B)
+    pool.tell(None)
+    pool.wait(11_000)
+    pool.stop(name)
+    pool.start(name)
+    assert lag_once_a_leads_unheard(pool, name) >= 35_000
 
 
 def led_beside_a_lost_line() -> Pool:
@@ -723,7 +756,7 @@ def test_a_line_that_went_another_way_is_as_old_as_who_has_it_says() -> None:
     assert min(lag(pool, name) for name in (A, B, C)) >= 50_000
 
 
-def test_a_line_that_went_another_way_has_no_age_until_somebody_tells_it() -> None:
+def test_a_line_that_went_another_way_is_as_old_as_its_sender_said() -> None:
     """B is gone again before its line is installed."""
     pool = led_beside_a_lost_line()
     pool.daemons[C].fails = {Install: Failure.LOCKED}
@@ -733,9 +766,6 @@ def test_a_line_that_went_another_way_has_no_age_until_somebody_tells_it() -> No
     pool.daemons[C].fails.clear()
     pool.wait(1_000)
     assert pool.live(C) == [1, 3]
-    assert lag(pool, C) == UNKNOWN_MS
-    pool.connect(B, C)
-    pool.run()
     assert 50_000 <= lag(pool, C) <= 52_000
 
 
@@ -756,6 +786,7 @@ def test_who_led_before_knows_nothing_of_what_was_written_after() -> None:
     """Seed 8007291: B's daemon is new, and has not heard yet that its member leads."""
     pool = led_without_a_version()
     pool.stop(B)
+    pool.disks[B].provenance = None  # As an earlier release leaves it.
     pool.start(B)
     pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
     pool.tell(B, SECOND)

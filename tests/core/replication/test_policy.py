@@ -2,9 +2,9 @@
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events, lines
-from hadelect.core.replication.effects import Fetch, Install, Mark, Matter, Note, Snapshot
+from hadelect.core.replication.effects import Concern, Fetch, Install, Mark, Matter, Note, Snapshot
 from hadelect.core.replication.events import Advert, Failure
-from hadelect.core.replication.policy import same_words
+from hadelect.core.replication.results import same_words
 from hadelect.core.versions import End, Line, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policies import A, B, C, Disk, Pool, said, term, warned
@@ -344,7 +344,7 @@ def test_the_last_words_of_a_controllee_become_a_version() -> None:
     pool.start(A)
     pool.lead(C, THIRD)
     assert pool.live(C) == [1, 2]
-    assert not pool.disks[A].asides
+    assert [save.concern for save in pool.disks[A].saves] == [Concern.KEPT]  # Nobody saw the end.
 
 
 def test_last_words_are_tried_until_there_is_room() -> None:
@@ -446,7 +446,7 @@ def test_a_store_that_was_lost_in_the_middle_of_a_leadership() -> None:
     pool = leading()
     disk = pool.disks[A]
     pool.stop(A)
-    disk.held, disk.received = None, None
+    disk.held, disk.received, disk.provenance = None, None, None
     disk.kept.clear()
     pool.start(A)
     pool.tell(A, FIRST)
@@ -463,7 +463,7 @@ def test_a_place_that_is_only_known_is_not_given_twice_either() -> None:
     crashed(pool)
     for name in (B, C):
         pool.stop(name)
-    disk.held = None
+    disk.held, disk.provenance = None, None
     disk.kept.clear()
     disk.note = Note(Version(FIRST, 2, "1"), Millis(0))
     pool.running.add(A)

@@ -538,7 +538,7 @@ def test_what_was_tried_before_a_consent_refuses_nothing() -> None:
     """The repair that was under way when HAD asked fails, as the ones before."""
     pool = bereft()
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
-    pool.wait(pool.daemons[B].state.again_at - pool.now, work=False)
+    pool.wait(pool.daemons[B].state.job.again_at - pool.now, work=False)
     assert isinstance(pool.daemons[B].work[0], Install)
     ok, _ = answered(pool, B, 2)
     assert ok
@@ -614,7 +614,7 @@ def test_what_a_controllee_left_is_a_version_before_anything_else() -> None:
     pool.daemons[A] = Daemon(pool, A, pool.disks[A])
     pool.daemons[A].feed(events.Told(A, term(7), leads=True))
     pool.daemons[A].feed(events.Prepare(1, term(7)))
-    pool.run()
+    pool.wait(5_000)
     works = [work for name, work in pool.begun if name == A]
     assert isinstance(works[-2], Look)
     assert isinstance(works[-1], Snapshot)
@@ -647,7 +647,7 @@ def test_own_last_words_that_cannot_be_a_version_are_good_enough_to_start_on() -
     assert pool.live(B) == [1, 2]
 
 
-def test_changes_of_unknown_origin_are_taken_if_nobody_went_on() -> None:
+def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
     """Perhaps of a leadership that this daemon never saw."""
     pool = leading()
     crashed(pool)
@@ -655,12 +655,8 @@ def test_changes_of_unknown_origin_are_taken_if_nobody_went_on() -> None:
     pool.disks[B].live = frozenset({1, 8})
     pool.start(B)
     assert not pool.daemons[B].replica.ready
-    ok, _ = answered(pool, B, 2)
-    assert ok
-    assert any("taken as they are" in words for words in warned(pool.daemons[B]))
-    pool.run_controllee(B, SECOND)
-    pool.wait(11_000)
-    assert pool.live(C) == [1, 8]
+    assert answered(pool, B, 2)[0]
+    assert (pool.live(B), pool.disks[B].asides) == ([1], [{1, 8}])
 
 
 def test_unwanted() -> None:
@@ -670,7 +666,7 @@ def test_unwanted() -> None:
     pool.mute.add(C)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.daemons[B].feed(events.Unwanted(2))
-    assert pool.daemons[B].state.preparing
+    assert pool.daemons[B].state.had.preparing
     pool.daemons[B].feed(events.Unwanted(1))
     pool.wait(6_000)
     assert not pool.daemons[B].done
@@ -751,7 +747,7 @@ def test_a_flush_that_takes_too_long() -> None:
     pool.run()
     pool.daemons[A].feed(events.Flush(4, FIRST, B))
     pool.daemons[A].feed(events.Unwanted(4))
-    assert pool.daemons[A].state.flushing is None
+    assert pool.daemons[A].state.had.flushing is None
 
 
 # --- operators ---
@@ -778,14 +774,15 @@ def test_restore_where_it_was_written() -> None:
     assert restored(pool, A, old).startswith("no: another member leads: stop")
     pool.tell(None)
     pool.run()
-    assert restored(pool, C, old).startswith("no: the newest state, ")
     text = restored(pool, B, old)
-    assert text == f"{old} is restored, as {SECOND}.2: it was better (ann)"
+    assert text == (
+        f"{old} is restored, as {SECOND}.2: it was better (ann); what it replaced is saved,"
+        " and `hadelect state restore copy-1 --reason WHY` undoes this"
+    )
     assert text in warned(pool.daemons[B])
     assert [pool.live(name) for name in ALL] == [[1]] * 3
-    assert restored(pool, B, f"{SECOND}.1") == (
-        f"{SECOND}.1 is restored, as {SECOND}.3: it was better (ann)"
-    )
+    assert [pool.disks[name].asides for name in ALL] == [[{1, 2}]] * 3
+    assert restored(pool, B, f"{SECOND}.1").startswith(f"{SECOND}.1 is restored, as {SECOND}.3: ")
 
 
 def test_restore_before_a_start() -> None:
@@ -797,15 +794,19 @@ def test_restore_before_a_start() -> None:
     assert restored(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {SECOND}.1")
 
 
-def test_restore_of_what_is_not_the_newest() -> None:
+def test_restore_on_a_member_that_lacks_the_newest() -> None:
+    """Its version is the newest all the same, and who had more saves that."""
     pool = leading()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     crashed(pool)
-    assert restored(pool, B, f"{FIRST}.2") == (
-        f"no: the newest state, {FIRST}.3, is not here yet: wait until it is"
-    )
+    assert restored(pool, B, f"{FIRST}.2").startswith("no: this daemon has just started")
+    pool.wait(5_000)
+    assert restored(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {term(1, B)}.1")
+    pool.start(A)
+    pool.wait(5_000)
+    assert (pool.live(A), pool.disks[A].asides) == ([1], [{1, 2}])
 
 
 def test_restore_that_fails() -> None:
@@ -858,7 +859,7 @@ def test_reload() -> None:
     assert isinstance(pool.daemons[B].work[0], Fetch)
     for name in (A, B):
         pool.daemons[name].feed(events.Reloaded())
-        assert pool.daemons[name].state.look_due <= pool.now + 20_000
+        assert pool.daemons[name].state.live.look_due <= pool.now + 20_000
     assert not pool.daemons[B].cancelled
     pool.run()
     assert pool.live(B) == [1, 2]

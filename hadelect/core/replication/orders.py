@@ -1,0 +1,88 @@
+"""What operators ask for: consent to a loss, and other content as the newest version."""
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import had_requests, lag, lines
+from hadelect.core.replication.effects import Answer, Matter, Restore
+from hadelect.core.replication.events import Accept, AskRestore, Restored
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
+
+STOP = "stop the HADs of all members (leave the replication daemons), then repeat this command"
+
+
+def on_accept(state: Draft, asked: Accept) -> None:
+    if state.role is Role.WRITING and not asked.unsaved:
+        words = "consent applies only to a start, but a controllee runs here"
+        state.do(Answer(asked.id, ok=False, text=words + had_requests.how_to_go_on(state)))
+        return
+    old = state.consent
+    state.consent = Consent(
+        loss=asked.because if asked.loss else old.loss,
+        empty=asked.because if asked.empty else old.empty,
+        unsaved=asked.because if asked.unsaved else old.unsaved,
+    )
+    if asked.unsaved:
+        state.job = replace(state.job, again_at=state.now)
+        words = f"the next replacement here goes on even without room to save: {asked.because}"
+    else:
+        what = "a start on no state at all" if asked.empty else "the loss of what is out of reach"
+        words = f"{what} is accepted for the next start here: {asked.because}"
+    state.warn(Matter.OPERATOR, words)
+    state.do(Answer(asked.id, ok=True, text=words))
+
+
+# --- `state restore` and `state adopt` ---
+
+
+def on_ask_restore(rules: ReplicationRules, state: Draft, asked: AskRestore) -> None:
+    if why_not := restore_refusal(rules, state):
+        state.do(Answer(asked.id, ok=False, text=why_not))
+    else:
+        state.restoring = asked
+
+
+def restore_refusal(rules: ReplicationRules, state: State) -> str:
+    """Why we may not take the next version; empty if we may."""
+    if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
+        return "other work on the state is under way here: try again in a moment"
+    if state.role is Role.WRITING:
+        return f"the controllee runs on these files: {STOP}"
+    if state.leads:
+        return ""
+    if state.leadership.exists:
+        return f"another member leads: {STOP}"
+    if not lines.has_heard_all(rules, state):
+        return "this daemon has just started, and waits for the others: try again in a moment"
+    return ""
+
+
+def drop_waiting_restore(state: Draft) -> None:
+    """Fail a restore that has not begun: later it would undo the controllee's writes."""
+    if state.restoring is not None and not isinstance(state.job.work, Restore):
+        on_restore_failed(state, "a controllee was started before it could begin")
+
+
+def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
+    asked, version = state.restoring, event.line.version
+    assert asked is not None
+    what = "the files here are adopted" if asked.source is None else f"{asked.source} is restored"
+    words = f"{what}, as {version}: {asked.because}"
+    if event.saved:
+        undo = f"`hadelect state restore {event.saved[0].name} --reason WHY`"
+        words += f"; what it replaced is saved, and {undo} undoes this"
+    state.warn(Matter.OPERATOR, words, version)
+    state.do(Answer(asked.id, ok=True, text=words))
+    state.restoring, state.received = None, None
+    if state.role is Role.WRITING:  # The controllee has started since.
+        state.provenance = replace(state.provenance, gap=None)
+    else:
+        state.provenance = Provenance(version.term, Phase.ENDED)
+        lag.on_restored(rules, state, event.line)
+
+
+def on_restore_failed(state: Draft, because: str) -> None:
+    asked = state.restoring
+    assert asked is not None
+    state.restoring = None
+    state.job = replace(state.job, failures=0, again_at=state.now)
+    state.do(Answer(asked.id, ok=False, text=because))

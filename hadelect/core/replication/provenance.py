@@ -1,0 +1,196 @@
+"""Whose the live files are: only what our own scheduler wrote continues the state.
+
+    COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
+                       │                                         │                      │
+                       ├── power cut, and the held version ──────┴──▶ CRASHED           │
+                       │   is of its last seconds                                       │
+                       └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
+
+Files in RUNNING, ENDED and EDITED become versions. All others are replaced by the newest version.
+A start leads to RUNNING from every phase, and another member's version to COPY.
+"""
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import lines
+from hadelect.core.replication.events import Found, Looked
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
+from hadelect.core.versions import BreakCause, Line, newer
+from hadelect.core.vocabulary import NO_TERM, Millis, Term
+
+# After a power cut, a version wins over the files if they were written at most so much later. The
+# version's age comes from the last note, which may be 11 s old.
+RECENT_MS = 15_000
+OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
+
+
+# --- Questions ---
+
+
+def are_ours(state: State) -> bool:
+    """Whether the live files may become a version. Only the last leader's may have been edited."""
+    phase = state.provenance.phase
+    if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
+        return False
+    return phase in OURS and not state.live.other_directory
+
+
+def has_unsaved_writes(state: State) -> bool:
+    """Whether our files have changes that are in no version, and no later leader's has come."""
+    live, got, term = state.live, state.received, state.provenance.term
+    overtaken = got is not None and got.version.term > term
+    ours = are_ours(state) and lines.may_write(state, term) and not overtaken
+    return ours and live.looked and live.dirty and not live.missing
+
+
+def complete_term(state: State) -> Term:
+    """The term that we wrote last, if all of its writes are still on this machine."""
+    record = state.provenance
+    out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
+    return NO_TERM if out_of_reach or record.term == state.terms.highest_foreign else record.term
+
+
+# --- A new run ---
+
+
+def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
+    """What the stored record still proves.
+
+    Example: the daemon is killed at 10:00, the scheduler ends at 10:05, the daemon starts at 10:10.
+    The files differ from the version of 10:00, and nobody saw who changed them. They are taken, but
+    that version is saved.
+    """
+    record = found.provenance or from_catalog(rules, found.held, found.store)
+    if found.held is not None and record.term < found.held.version.term:
+        record = Provenance()  # The last run ended just after an installation.
+    if record.phase is Phase.COPY or found.rebooted:
+        return record
+    missed_end = record.phase is Phase.RUNNING and not found.in_use
+    missed_start = record.phase is not Phase.RUNNING and found.in_use
+    if missed_end or missed_start:
+        return Provenance(record.term, Phase.RUNNING, record.gap or BreakCause.UNWATCHED)
+    return record
+
+
+def from_catalog(rules: ReplicationRules, held: Line | None, store: int) -> Provenance:
+    """Without a record, our scheduler may have run on the files if we took the held version.
+
+    The store number decides: in an earlier HAD_LIST that term may have been another member's.
+    """
+    if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
+        return Provenance()
+    return Provenance(held.version.term, Phase.RUNNING)
+
+
+def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
+    """After a reboot: changes before this instant are taken for the damage of a power cut."""
+    if not found.rebooted or record.phase not in OURS:
+        return None
+    if record.phase is Phase.RUNNING:
+        return Millis(now - found.age_ms + RECENT_MS)
+    return Millis(now - found.provenance_ms)  # An administrator's changes came after the record.
+
+
+# --- What happens to the files ---
+
+
+def on_started(state: Draft) -> None:
+    """Our controllee runs on the live files, so they are the state from now on."""
+    gap = state.provenance.gap
+    if state.live.missing and state.consent.empty:
+        gap = BreakCause.EMPTY_START
+    elif state.shares_with:  # Another member's controllee has written to them.
+        gap = BreakCause.ADOPTED
+    elif state.live.other_directory:
+        gap = BreakCause.OTHER_DIRECTORY
+    state.provenance = Provenance(state.had.told.term, Phase.RUNNING, gap)
+    state.live = replace(state.live, other_directory=False, cut_before=None)
+
+
+def on_looked(state: Draft, event: Looked) -> None:
+    record, cut = state.provenance, state.live.cut_before
+    if record.phase is Phase.COPY:
+        return
+    if event.other_directory:
+        if state.role is Role.WRITING:  # The controllee writes there, too.
+            state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
+    elif event.missing:
+        on_missing(state)
+    elif not event.dirty:
+        on_all_taken(state, in_use=event.in_use)
+    elif cut is not None and state.held is not None:
+        on_crash_image(state, written_after=state.now - event.changed_ms > cut)
+    elif record.phase is Phase.ENDED and not event.in_use:
+        state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
+
+
+def on_crash_image(state: Draft, *, written_after: bool) -> None:
+    """Example: the version is of 10:00:00. If the last write was at 10:00:02, the version wins. If
+    it was at 10:30, the files do, and the version is saved.
+    """
+    record = state.provenance
+    decided = record.phase is Phase.EDITED and record.gap is not None  # In an earlier boot.
+    if not (written_after or decided):
+        state.provenance = replace(record, phase=Phase.CRASHED)
+        return
+    cause = (
+        BreakCause.POWER_CUT if record.phase is Phase.RUNNING else record.gap or BreakCause.EDITED
+    )
+    state.provenance = Provenance(record.term, Phase.EDITED, cause)
+
+
+def on_missing(state: Draft) -> None:
+    """The files are gone. Within a leadership, what comes in their place is a break."""
+    record = state.provenance
+    if record.phase is Phase.COPY:
+        return
+    if state.writes and not state.had.flushed:
+        if record.gap is not BreakCause.EMPTY_START:
+            state.provenance = replace(record, gap=BreakCause.VANISHED)
+    elif record.phase is Phase.RUNNING:
+        lose_own_writes(state)
+    else:
+        state.provenance = Provenance(record.term, Phase.REPLACED)
+
+
+def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
+    """The live files equal the held version.
+
+    An administrator's changes are one break, however many versions they take.
+    """
+    record, phase = state.provenance, Phase.ENDED
+    if record.phase is Phase.COPY:
+        return
+    if state.role is Role.WRITING or (in_use and record.phase is Phase.RUNNING):
+        phase = Phase.RUNNING
+    elif record.phase is Phase.EDITED and (record.gap is None or new_version):
+        phase = Phase.ENDED if record.gap is BreakCause.POWER_CUT else Phase.EDITED
+    state.provenance = Provenance(record.term, phase)
+
+
+def on_snapshot_failed(state: Draft) -> None:
+    """From now on we cannot tell the last writes of our ended controllee from anybody else's."""
+    record = state.provenance
+    if record.phase is Phase.RUNNING and state.role is not Role.WRITING:
+        state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
+
+
+def on_installed(state: Draft, line: Line) -> None:
+    """`line` has replaced the live files; `held` is still the version before."""
+    record = state.provenance
+    if state.writes:  # A repair, or the controllee has started since.
+        phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED
+        state.provenance = Provenance(state.had.told.term, phase)
+    elif line != state.held or record.phase is Phase.COPY:
+        state.provenance = Provenance()
+    elif record.phase is Phase.RUNNING:
+        lose_own_writes(state)
+    else:
+        state.provenance = Provenance(record.term, Phase.ENDED)
+
+
+def lose_own_writes(state: Draft) -> None:
+    """Our last leadership counts like another member's: we may lack the end of it."""
+    highest = max(state.terms.highest_foreign, state.provenance.term)
+    state.terms = replace(state.terms, highest_foreign=highest)
+    state.provenance = Provenance()

@@ -1,0 +1,96 @@
+"""What a replication daemon stores for its next run. All else may be forgotten.
+
+Provenance is raft's HardState: it is on disk before the next piece of work begins. The lag record
+is written in the background, because an older one only makes the lag longer.
+"""
+
+from enum import Enum
+
+from hadelect.core.frozen import dataclass, replace
+from hadelect.core.versions import BreakCause, End
+from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
+
+LONG_AGO = Millis(-(10**12))
+
+# --- Who wrote the live files ---
+
+
+class Phase(Enum):
+    """What has happened to the live files since our scheduler was started on them."""
+
+    COPY = "copy"  # It never was, or another member's version has replaced them.
+    RUNNING = "running"  # It may have written to them since the held version was taken.
+    ENDED = "ended"  # It has ended. Any later change is somebody else's.
+    EDITED = "edited"  # Somebody else has changed them since; they still are the state.
+    CRASHED = "crashed"  # A power cut has left them, and the held version wins over them.
+    REPLACED = "replaced"  # They were seen missing. What is there now is not the state.
+
+
+@dataclass(frozen=True, slots=True)
+class Provenance:
+    """The proof that the live files may become a version.
+
+    The store adds the boot and the directory for which it holds (replication/provenance_file.py).
+    """
+
+    term: Term = NO_TERM  # In which we wrote last. NO_TERM exactly in phase COPY.
+    phase: Phase = Phase.COPY
+    gap: BreakCause | None = None  # Why the files do not continue the held version, if they do not.
+
+
+# --- How old the held version is ---
+
+
+@dataclass(frozen=True, slots=True)
+class Confirmation:
+    """The held version had all of the pool's state at `at`, if nobody led after `term`."""
+
+    at: Millis = LONG_AGO
+    term: Term = NO_TERM
+
+
+@dataclass(frozen=True, slots=True)
+class Match:
+    """How our copy compares with one member's, as raft's Match. This member has one, too."""
+
+    name: Name
+    led: Term = NO_TERM  # The last term that it led, as far as we know.
+    copied_until: Millis = LONG_AGO  # The held version has all that the member had at this time.
+    holds: End | None = None  # The last version of our line that it was seen to hold, …
+    current_until: Millis = LONG_AGO  # … and when that one last had all of the state.
+
+
+@dataclass(frozen=True, slots=True)
+class LagRecord:
+    confirmed: Confirmation = Confirmation()  # By the leader of that term, while it led.
+    vouched: Confirmation = Confirmation()  # By a member that did not lead then.
+    matches: tuple[Match, ...] = ()
+
+    def match(self, name: Name) -> Match:
+        for match in self.matches:
+            if match.name == name:
+                return match
+        return Match(name)
+
+
+def with_match(record: LagRecord, new: Match) -> LagRecord:
+    others = [match for match in record.matches if match.name != new.name]
+    return replace(record, matches=(*others, new))
+
+
+def shifted(record: LagRecord, by_ms: int) -> LagRecord:
+    """The same record on a clock that is `by_ms` ahead."""
+
+    def moved(at: Millis) -> Millis:
+        return at if at == LONG_AGO else Millis(at + by_ms)
+
+    matches = [
+        replace(it, copied_until=moved(it.copied_until), current_until=moved(it.current_until))
+        for it in record.matches
+    ]
+    confirmed, vouched = record.confirmed, record.vouched
+    return LagRecord(
+        Confirmation(moved(confirmed.at), confirmed.term),
+        Confirmation(moved(vouched.at), vouched.term),
+        tuple(matches),
+    )

@@ -1,0 +1,257 @@
+"""What follows from a piece of work that is done, or that failed."""
+
+from typing import assert_never
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import lag, lines, orders, provenance, reports, terms
+from hadelect.core.replication.effects import (
+    Fetch,
+    Install,
+    Look,
+    Mark,
+    Matter,
+    Restore,
+    Snapshot,
+    Work,
+)
+from hadelect.core.replication.events import (
+    Failed,
+    Failure,
+    Fetched,
+    Installed,
+    Looked,
+    Marked,
+    Restored,
+    Saved,
+    Snapped,
+)
+from hadelect.core.replication.had_requests import ACCEPT
+from hadelect.core.replication.records import Phase
+from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
+from hadelect.core.replication.work import MOST_SAVES, backoff
+from hadelect.core.versions import Line, contains, newer
+from hadelect.core.vocabulary import Millis
+
+Result = Looked | Marked | Snapped | Fetched | Installed | Restored | Failed
+
+NO_DIGITS = str.maketrans("", "", "0123456789")
+VERBS: dict[type[Work], str] = {
+    Look: "a check of the state files",
+    Mark: "the first version of this leadership",
+    Snapshot: "a snapshot of the state files",
+    Install: "the installation of a version",
+}
+
+
+def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
+    work = state.job.work
+    if work is None or work.id != event.id:
+        return  # Not the answer to the running work.
+    state.job = replace(state.job, work=None)
+    if not isinstance(event, Failed | Fetched):
+        state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
+    match event:
+        case Looked():
+            on_looked(rules, state, event)
+        case Marked():
+            on_version_taken(state, event.line)
+        case Snapped():
+            assert isinstance(work, Snapshot)
+            on_snapped(rules, state, work, event)
+        case Fetched():
+            assert isinstance(work, Fetch)
+            on_fetched(state, work)
+        case Installed():
+            assert isinstance(work, Install)
+            on_installed(rules, state, work, event)
+        case Restored():
+            hold(state, event.line)
+            on_switched(state, event.saved)
+            orders.on_restored(rules, state, event)
+        case Failed():
+            on_failed(rules, state, work, event)
+        case _:
+            assert_never(event)
+
+
+def on_looked(rules: ReplicationRules, state: Draft, event: Looked) -> None:
+    """A write during the look may or may not be in it. Only a leader can go on without knowing."""
+    old, writing = state.live, state.role is Role.WRITING
+    if event.dirty or not old.touched:
+        provenance.on_looked(state, event)
+    dirty = event.dirty or old.touched
+    state.live = Live(
+        looked=event.dirty or writing or not old.touched,
+        dirty=dirty,
+        due=event.dirty or old.due,
+        missing=event.missing,
+        other_directory=event.other_directory and not writing,
+        checked_at=max(old.checked_at, state.job.since),
+        look_due=Millis(state.now + rules.interval_ms),
+    )
+    state.torn = state.torn and dirty
+    if not event.dirty:
+        lag.on_taken(rules, state, state.job.since)
+    look_again_if_in_use(rules, state)
+
+
+def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
+    """Our last controllee is still dying. We must see its end to know whose later changes are."""
+    if state.provenance.phase is Phase.RUNNING and state.role is not Role.WRITING and state.clean:
+        due = min(state.live.look_due, state.now + rules.slow_beat_ms)
+        state.live = replace(state.live, look_due=Millis(due))
+
+
+def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Snapped) -> None:
+    old, had = state.live, state.had
+    look_due = Millis(state.now + rules.interval_ms) if work.full else old.look_due
+    looked = state.role is Role.WRITING or not old.touched
+    state.live = Live(looked, old.touched, old.due, checked_at=old.checked_at, look_due=look_due)
+    if work.gap is state.provenance.gap:  # Otherwise the break is still to come.
+        in_use = event.in_use or not work.full
+        provenance.on_all_taken(state, in_use=in_use, new_version=event.line is not None)
+    lag.on_taken(
+        rules, state, state.job.covers if old.touched else max(state.job.covers, old.checked_at)
+    )
+    look_again_if_in_use(rules, state)
+    if had.preparing is not None:
+        state.had = replace(had, preparing=replace(had.preparing, snapped=True))
+    if had.flushing is not None and event.id > had.flushing.before:
+        state.had = replace(state.had, flushing=replace(had.flushing, snapped=True), flushed=True)
+    tell_of_saved(state, event.saved)
+    if event.line is not None:
+        on_version_taken(state, event.line)
+
+
+def on_version_taken(state: Draft, line: Line) -> None:
+    state.tell(Matter.VERSION, f"version {line.version} is taken", line.version)
+    hold(state, line)
+
+
+def hold(state: Draft, line: Line) -> None:
+    state.held, state.torn = line, False
+    lines.learn_version(state, line.version)
+
+
+def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
+    for copy in saved:
+        words = f"a copy is saved as {copy.name}: {copy.because}"
+        if copy.alarms:
+            state.warn(Matter.CONFLICT, f"{words}; `hadelect status` says what to do")
+        else:
+            state.tell(Matter.CONFLICT, words)
+    if state.consent.unsaved:
+        state.consent = replace(state.consent, unsaved="")
+
+
+def on_fetched(state: Draft, work: Fetch) -> None:
+    state.received = work.line
+    if state.torn:  # The repair need not wait for the backoff.
+        state.job = replace(state.job, again_at=state.now)
+    if source := state.peer(work.source):  # Else it was removed from the pool meanwhile.
+        state.update_peer(replace(source, failures=0, because=""))
+
+
+def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
+    """The live files were the held version a moment ago."""
+    old = state.live
+    looked = state.role is Role.WRITING or not old.touched
+    at = max(old.checked_at, state.job.since)
+    state.live = Live(looked, old.touched, old.touched, checked_at=at, look_due=old.look_due)
+    tell_of_saved(state, saved)
+
+
+def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: Installed) -> None:
+    line, contains_last = work.line, contains(work.line, state.held)
+    if event.saved:
+        state.job = replace(state.job, saved_at=(*state.job.saved_at, state.now)[-MOST_SAVES:])
+    if not newer(state.known, line.version):  # Nothing is missing: nothing to consent to.
+        state.consent = replace(state.consent, loss="", empty="")
+    provenance.on_installed(state, line)
+    if rules.wrote(line.version) and line != state.held:  # We had lost our store, and later writes.
+        highest = max(state.terms.highest_foreign, line.version.term)
+        state.terms = replace(state.terms, highest_foreign=highest)
+    terms.note_leader(rules, state, line.version.term)
+    state.received = None
+    hold(state, line)
+    on_switched(state, event.saved)
+    lag.on_installed(state, contains_last=contains_last)
+    if not contains_last:  # The stored lag is about the line that is gone.
+        reports.note_at_once(rules, state)
+    state.tell(Matter.INSTALLED, f"version {line.version} is installed", line.version)
+
+
+# --- Failures ---
+
+
+def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) -> None:
+    if isinstance(work, Snapshot):
+        state.live = replace(state.live, due=True)
+    if event.failure is Failure.CANCELLED and not isinstance(work, Restore):
+        return
+    if isinstance(work, Fetch):
+        on_fetch_failed(rules, state, work, event)
+        return
+    because = event.because
+    if event.failure is Failure.NO_ROOM_TO_SAVE:
+        because += f"; make room, or give that copy up: {ACCEPT} --accept-unsaved --reason WHY`"
+    if isinstance(work, Restore):
+        orders.on_restore_failed(state, because)
+        return
+    if because != state.job.trouble:
+        state.warn(Matter.FAILED, f"{VERBS[type(work)]} did not succeed: {because}")
+    failures = state.job.failures + 1
+    wait = rules.retry_ms if event.failure is Failure.LOCKED else backoff(rules, failures)
+    again_at = Millis(state.now + wait)
+    state.job = replace(state.job, failures=failures, trouble=because, again_at=again_at)
+    was_torn = state.torn
+    learn_from_failure(state, work, event)
+    if was_torn or not state.torn:  # Otherwise a peer or an operator's consent may still help.
+        fail_preparation(state, work, event)
+
+
+def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
+    if event.failure is Failure.EMPTY:
+        state.live = replace(state.live, missing=event.because, looked=True, dirty=True)
+        provenance.on_missing(state)
+    elif isinstance(work, Snapshot) and event.failure is not Failure.UNSTABLE:
+        provenance.on_snapshot_failed(state)
+    elif isinstance(work, Install) and event.failure is Failure.GONE:
+        state.torn = state.torn or work.line == state.held
+        if work.line == state.received:
+            state.received = None
+
+
+def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
+    """A failed snapshot does not prevent a start, but a Look must confirm that the files exist."""
+    preparing = state.had.preparing
+    if preparing is None or work.id <= preparing.before:
+        return
+    if isinstance(work, Snapshot):
+        state.had = replace(state.had, preparing=replace(preparing, snapped=True))
+        state.live = replace(state.live, looked=event.failure is Failure.EMPTY)
+    else:
+        state.had = replace(state.had, preparing=replace(preparing, broken=state.job.trouble))
+
+
+def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: Failed) -> None:
+    """Try another peer next, and this one after a backoff."""
+    source = state.peer(work.source)
+    if source is None:  # It was removed from the pool meanwhile.
+        return
+    failures = source.failures + 1
+    later = Millis(state.now + backoff(rules, failures))
+    because = source.because if same_words(source.because, event.because) else event.because
+    state.update_peer(replace(source, failures=failures, avoid_until=later, because=because))
+    if (preparing := state.had.preparing) is not None:
+        without = (*preparing.without, work.source)
+        tried = replace(preparing, without=without, because=event.because)
+        state.had = replace(state.had, preparing=tried)
+    if failures == 1:
+        words = f"version {work.line.version} could not be had from {work.source}: {event.because}"
+        state.warn(Matter.FAILED, words, work.line.version)
+
+
+def same_words(one: str, other: str) -> bool:
+    """Compare two messages without their digits, so that a repeated error is reported once."""
+    return one.translate(NO_DIGITS) == other.translate(NO_DIGITS)

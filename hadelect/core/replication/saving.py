@@ -1,0 +1,77 @@
+"""What is saved before it is replaced, and whether an operator must look at it.
+
+Whatever is replaced by something that does not continue it is saved first.
+"""
+
+from hadelect.core.replication import lag, provenance
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.records import Phase
+from hadelect.core.replication.state import State
+from hadelect.core.versions import BreakCause, Line, break_after, contains
+
+CAUSES = {
+    BreakCause.RESTORED: "an operator restored another state",
+    BreakCause.ADOPTED: "an operator adopted other files as the state",
+    BreakCause.EMPTY_START: "an operator let the scheduler start without state",
+    BreakCause.UNWATCHED: "the last leader's files changed while replication was interrupted",
+    BreakCause.EDITED: "the last leader's files were changed while no scheduler ran",
+    BreakCause.VANISHED: "all or most of the leader's files were deleted",
+    BreakCause.ROLLED_BACK: "files on the leader were replaced by older ones",
+    BreakCause.OTHER_DIRECTORY: "another disk was mounted under the leader's scheduler",
+    BreakCause.POWER_CUT: "the state went on from the files that a power cut had left",
+    BreakCause.UNKNOWN: "the leader's files did not continue it",
+}
+HARMLESS = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.UNWATCHED)
+
+
+def before_break(cause: BreakCause) -> Save:
+    """How a version is saved that a break with this cause replaces."""
+    return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
+
+
+def of_held(state: State, line: Line) -> Save | None:
+    """How the held version is saved before `line` replaces it; None if it need not be."""
+    held = state.held
+    if held is None or held.version.digest == line.version.digest:
+        return None
+    cause = break_after(line, held)
+    if contains(line, held) or cause is BreakCause.ADOPTED:
+        return before_break(cause) if cause else None
+    if state.live.dirty and continue_held(state) and cause is None:
+        return None  # The live files have all of it, and are saved.
+    because = f"{line.version} went on without it"
+    concern = before_break(cause).concern if cause else Concern.LEFTOVER
+    return Save(because, concern, lag.parted_ms(state, line))
+
+
+def of_live(state: State, line: Line) -> Save | None:
+    """How the live files are saved before `line` replaces them; None if they are the held one."""
+    if not state.live.dirty:
+        return None
+    mine, record = state.version, state.provenance
+    if record.phase is Phase.CRASHED:
+        return Save(f"a power cut left these files; {line.version} is whole", Concern.LEFTOVER)
+    if continue_held(state) and state.held is not None:
+        cause = break_after(line, state.held)
+        concern = before_break(cause).concern if cause else Concern.LEFTOVER
+        because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
+        return Save(because, concern, lag.parted_ms(state, line))
+    if state.live.other_directory:
+        return Save(f"another directory with these files was in the place of {mine}", Concern.ALARM)
+    if mine is not None:
+        return Save(f"somebody changed these files after {mine}", Concern.ALARM)
+    because = f"these files were here before the first copy, {line.version}"
+    return Save(because, Concern.KEPT if begins_with_adoption(line) else Concern.ALARM)
+
+
+def continue_held(state: State) -> bool:
+    """Whether the live files are the held version and our scheduler's last writes."""
+    record = state.provenance
+    unbroken = record.gap in {None, BreakCause.UNWATCHED} and not state.live.missing
+    return provenance.are_ours(state) and record.phase is Phase.RUNNING and unbroken
+
+
+def begins_with_adoption(line: Line) -> bool:
+    """Whether an operator has chosen the first files of this pool, and not long ago."""
+    first = line.last_break
+    return first is not None and first.cause is BreakCause.ADOPTED and len(line.ends) <= 1

@@ -1,0 +1,251 @@
+"""Saved copies: state that was replaced by something that does not continue it, as plain files.
+
+    aside/7.42/why.json      what it is
+    aside/7.42/0.job_queue   the first entry of STATE_FILE, as it was in version 7.42
+    aside/7.42-files/…       live files that differed from that version
+
+A copy that has its final name is whole and on disk. Only an operator deletes one, except for the
+leftovers of failovers.
+"""
+
+import contextlib
+import errno
+import json
+import os
+import stat
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.replication import disk
+from hadelect.replication.blocks import Reader
+from hadelect.replication.catalog import Row, VersionRow, change_of
+from hadelect.replication.disk import NewerError, NoRoomToSaveError, StoreError, check_format
+from hadelect.replication.file_tree import Root, Tree, kind_of
+from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, blocks_of
+
+WHY = "why.json"
+FORMAT = 1  # Of why.json. Readers ignore unknown keys; a file without `format` has format 1.
+PARTIAL = ".partial"
+LEFTOVERS_KEPT = 3
+RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
+
+
+@dataclass(frozen=True, slots=True)
+class SavedCopy:
+    name: str  # What `hadelect state restore` and `forget` take.
+    path: Path
+    because: str
+    taken_at: float
+    concern: Concern = Concern.KEPT  # Earlier releases did not say.
+    digest: str = ""  # Of the version, if it is one.
+
+    @property
+    def alarms(self) -> bool:
+        return self.concern is Concern.ALARM
+
+
+# --- What is copied ---
+
+Fill = Callable[[int], None]  # Writes a file's content to the open descriptor.
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    name: str
+    size: int  # Bytes that the copy takes, at most.
+    entries: Iterable[tuple[EntryChange, Fill]]  # Each directory before its content.
+    digest: str = ""
+
+
+def live_files(roots: list[Root], name: str, digest: str = "") -> Source:
+    """Raises OSError."""
+    size = sum(found.st_blocks * 512 for root in roots for _, found in root.live.walk())
+    entries = (one for index, root in enumerate(roots) for one in _entries_of(index, root.live))
+    return Source(name, size, entries, digest)
+
+
+def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
+    for path, found in tree.walk():
+        kind = kind_of(found)
+        if kind is None:
+            continue
+        place = tree.place(path)
+        target = os.readlink(place.name, dir_fd=place.directory) if kind is Kind.SYMLINK else b""
+        mode, owner = stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid)
+        entry = EntryChange(root, path, kind, mode, *owner, 0, found.st_mtime_ns, target)
+        yield entry, _copy_of(tree, path)
+
+
+def _copy_of(tree: Tree, path: bytes) -> Fill:
+    def fill(into: int) -> None:
+        with tree.naming(path):
+            source = tree.open(path, disk.READ)
+        try:
+            if not disk.clone(source, into, 0, 0):
+                _write(into, iter(lambda: os.read(source, RUN * BLOCK), b""))
+        finally:
+            os.close(source)
+
+    return fill
+
+
+def kept_version(reader: Reader, version: VersionRow) -> Source:
+    """Reading it raises GoneError if this disk has lost a part of it."""
+    rows = reader.rows.of(version.id)
+    entries = ((change_of(row), blocks_of_row(reader, version.id, row)) for row in rows)
+    return Source(str(version.line.version), version.size, entries, version.line.version.digest)
+
+
+def blocks_of_row(reader: Reader, number: int, row: Row) -> Fill:
+    count = blocks_of(row.size)
+    refs = (BlockRef(row.root, row.path, at, min(RUN, count - at)) for at in range(0, count, RUN))
+    return lambda into: _write(into, (reader.read(number, ref) for ref in refs))
+
+
+def _write(fd: int, pieces: Iterable[bytes]) -> None:
+    at = 0
+    for piece in pieces:
+        disk.fill(fd, piece, at)
+        at += len(piece)
+    disk.truncate(fd, at)  # It may end with a hole.
+
+
+# --- The directory of saved copies ---
+
+
+class SavedCopies:
+    def __init__(self, directory: Path, roots: list[Root]) -> None:
+        """Removes a copy that was interrupted."""
+        directory.mkdir(mode=0o700, exist_ok=True)
+        self.path = directory
+        self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
+        self._fd = os.open(directory, disk.DIRECTORY)
+        self._remove_partial()
+
+    def close(self) -> None:
+        os.close(self._fd)
+
+    def all(self) -> list[SavedCopy]:
+        """Oldest first."""
+        found = [_described(path) for path in self.path.iterdir() if path.name != PARTIAL]
+        return sorted(found, key=lambda copy: (copy.taken_at, copy.name))
+
+    def named(self, name: str) -> SavedCopy:
+        """By its name or its path. Raises StoreError."""
+        for copy in self.all():
+            if name.rstrip("/") in {copy.name, str(copy.path)}:
+                return copy
+        shown = disk.printable(name[:200])
+        raise StoreError(f"there is no saved copy {shown} here: see `hadelect state list`")
+
+    @contextlib.contextmanager
+    def trees_of(self, path: Path) -> Iterator[list[Tree]]:
+        """The roots of the copy in that directory."""
+        fd = os.open(path, disk.DIRECTORY)
+        trees = [Tree(fd, path / name) for name in self._names]
+        try:
+            yield trees
+        finally:
+            for tree in trees:
+                tree.forget()
+            os.close(fd)
+
+    def save(self, source: Source, how: Save) -> SavedCopy:
+        """Raises NoRoomToSaveError, GoneError, OSError; then nothing is left of the attempt."""
+        room = os.fstatvfs(self._fd)
+        if (lacking := source.size + RESERVE - room.f_bavail * room.f_frsize) > 0:
+            raise self._no_room(source, f"{lacking} bytes more are needed")
+        self._remove_partial()
+        try:
+            self._write_partial(source, how)
+            name = self._free_name(source.name)
+            disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise self._no_room(source, str(error.strerror)) from error
+            raise
+        finally:
+            self._remove_partial()
+        disk.sync(self._fd)
+        return _described(self.path / name)
+
+    def _no_room(self, source: Source, why: str) -> NoRoomToSaveError:
+        return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
+
+    def _write_partial(self, source: Source, how: Save) -> None:
+        disk.make_directory(self._fd, PARTIAL.encode())
+        with self.trees_of(self.path / PARTIAL) as trees:
+            directories = []
+            for entry, fill in source.entries:
+                _make(trees[entry.root], entry, fill)
+                directories += [entry] if entry.kind is Kind.DIRECTORY else []
+            for entry in reversed(directories):  # Last, because a mode may lock us out.
+                fd = trees[entry.root].directory(entry.path)
+                disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
+            why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
+            why |= {"concern": how.concern.value, "digest": source.digest}
+            fd = disk.create(trees[0].top.directory, WHY.encode())
+            try:
+                disk.write(fd, json.dumps(why).encode(), 0)
+                disk.sync_all(fd)
+            finally:
+                os.close(fd)
+
+    def _free_name(self, wanted: str) -> str:
+        name, again = wanted, 1
+        while (self.path / name).exists():
+            again += 1
+            name = f"{wanted}-{again}"
+        return name
+
+    def forget(self, name: str) -> None:
+        """Raises StoreError, OSError."""
+        copy = self.named(name)
+        self._remove_partial()
+        disk.move(self._fd, os.fsencode(copy.name), PARTIAL.encode())
+        disk.sync(self._fd)
+        self._remove_partial()
+
+    def forget_old_leftovers(self) -> None:
+        leftovers = [copy for copy in self.all() if copy.concern is Concern.LEFTOVER]
+        for copy in leftovers[:-LEFTOVERS_KEPT]:
+            self.forget(copy.name)
+
+    def _remove_partial(self) -> None:
+        disk.remove_tree(self._fd, PARTIAL.encode())
+
+
+def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
+    place = tree.place(entry.path)
+    if entry.kind is Kind.DIRECTORY:
+        disk.make_directory(place.directory, place.name)
+    elif entry.kind is Kind.SYMLINK:
+        disk.make_link(place.directory, place.name, entry.target)
+        disk.set_link_owner(place.directory, place.name, entry.uid, entry.gid)
+    else:
+        fd = disk.create(place.directory, place.name)
+        try:
+            fill(fd)
+            disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
+            disk.set_time(fd, entry.mtime_ns)
+        finally:
+            os.close(fd)
+
+
+def _described(path: Path) -> SavedCopy:
+    """A copy that does not say what it is alarms: nobody knows what it holds."""
+    try:
+        why = json.loads((path / WHY).read_text())
+        check_format(path / WHY, why, FORMAT)
+        concern, digest = Concern(why.get("concern", "kept")), str(why.get("digest", ""))
+        return SavedCopy(
+            path.name, path, str(why["because"]), float(why["taken_at"]), concern, digest
+        )
+    except NewerError as error:
+        because = str(error)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        because = f"{WHY} cannot be read"
+    return SavedCopy(path.name, path, because, path.lstat().st_mtime, Concern.ALARM)
