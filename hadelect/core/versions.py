@@ -147,9 +147,12 @@ def contains(line: Line | None, older: Line | None) -> bool:
 
 
 def break_after(line: Line, older: Line) -> BreakCause | None:
-    """The cause of the line's last break, if that came after `older`."""
+    """The cause of the line's last break, unless `older` has that break behind it, too."""
     last = line.last_break
-    return last.cause if last is not None and last.place > older.version.place else None
+    if last is None or last == older.last_break:
+        return None
+    is_behind = any(within(End(last.term, last.sequence), end) for end in (*older.ends, older.end))
+    return None if is_behind else last.cause
 
 
 def continues(line: Line, older: Line | None) -> bool:

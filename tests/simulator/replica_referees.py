@@ -99,7 +99,9 @@ class ReplicaReferees:
             if taken_here and is_image and not (meant or seen.consent):
                 self.broken(f"{name} takes a crash image as {new.line.version}")
         is_break = last is not None and last.place == new.line.version.place
-        if taken_here and (is_break or new.line == store.held):
+        # The last leader has saved its files and follows another line: they are not at stake now.
+        yields = seen.led >= max(self._final.term, self._begun.term, new.line.version.term + 1)
+        if yields or (taken_here and (is_break or new.line == store.held)):
             seen.edited = is_break
             self._begins_anew(name, new)
 
@@ -286,6 +288,13 @@ class ReplicaReferees:
             self._check_lag(name, live)
         self._begun = Legacy(term, live, self.world.now)
 
+    def goes_on_as(self, name: Name, term: Term) -> None:
+        """A leadership gets a higher term, perhaps while no tree of it runs."""
+        self.seen[name].led = max(self.seen[name].led, term)
+        if term > self._begun.term and self.world.machines[name].tree is None:
+            self._look_back(term)
+            self._begun = Legacy(term, self.pool.stores[name].starts_on, self.world.now)
+
     def tree_started(self, init: "Init", store: "ReplicaStore") -> None:
         name, live = init.name, store.live
         seen = self.seen[name]
@@ -400,13 +409,16 @@ class ReplicaReferees:
         if unheard or not said.known:  # Memory was lost, and whoever knows more is out of reach.
             self._one_line = False
             return
+        if self._is_unheard(daemon):
+            self.world.counters["starts beside a leadership that nobody there heard of"] += 1
+            return
         lost_ms = self._judged_until(daemon) - self.contents.written_at(missing)
         self.world.counters["starts with a loss"] += 1
         worst = self.world.counters["loss at a start, worst ms"]
         self.world.counters["loss at a start, worst ms"] = max(worst, lost_ms)
         if lost_ms > said.lag_ms + LAG_SLACK_MS:
             self.broken(f"{name} loses {lost_ms} ms of writes, it said lag {said.lag_ms} ms")
-        if lost_ms > self.pool.faults.max_lag_ms + LAG_SLACK_MS and not self._is_unheard(daemon):
+        if lost_ms > self.pool.faults.max_lag_ms + LAG_SLACK_MS:
             self.broken(f"{name} loses {lost_ms} ms of writes without consent")
 
     def gave_up(self, term: Term) -> None:
@@ -415,13 +427,11 @@ class ReplicaReferees:
 
     def _judged_until(self, daemon: "ReplicationDaemon") -> int:
         """In mode none each side of a split is a pool of its own. What a leader wrote after the
-        others had given it up, or of which they never heard, is a conflict: referee 2 judges that.
+        others had given it up is a conflict: referee 2 judges that.
         """
         final = self._final
         if daemon.machine.rules.identity.arbitration is not Arbitration.NONE:
             return final.at
-        if self._is_unheard(daemon) and daemon.state.leadership.end_seen:
-            return 0
         return min(final.at, self._given_up_at.get(final.term, final.at))
 
     def _is_unheard(self, daemon: "ReplicationDaemon") -> bool:

@@ -234,6 +234,8 @@ class ReplicationDaemon(Sleeper):
             self._started = word.started
             if begins:  # Not only a new term.
                 self.side.pool.referees.begins(self.name, word.term)
+            elif word.started and word.term != before.term:
+                self.side.pool.referees.goes_on_as(self.name, word.term)
             if word.started:
                 self.notice.begin_checks()
         self.feed(word)

@@ -5,10 +5,10 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.core.replication.effects import ErrandDone, Install
-from hadelect.core.replication.events import Event
+from hadelect.core.replication.effects import Concern, ErrandDone, Install, Save, Snapshot
+from hadelect.core.replication.events import Event, Heard
 from hadelect.core.replication.state import Decision, ReplicationRules, State
-from hadelect.core.versions import Line, Version
+from hadelect.core.versions import BreakCause, Line, Version
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,
@@ -19,6 +19,7 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from tests.seeds import few_first
+from tests.simulator import accidents
 from tests.simulator.contents import NOTHING, Contents, Legacy, digest_of
 from tests.simulator.daemon import Daemon
 from tests.simulator.faults import Faults
@@ -40,9 +41,10 @@ def pool_with(
     size: int = 3,
     witnesses: int = 0,
     faults: ReplicaFaults = ReplicaFaults(),  # noqa: B008 - a value
+    mode: Arbitration = Arbitration.MAJORITY,
 ) -> Pool:
     """Members whose controllee writes twice a second; settled."""
-    rules = replicated(pool_of(size, witnesses, Arbitration.MAJORITY), faults)
+    rules = replicated(pool_of(size, witnesses, mode), faults)
     world = World(rules, 4, Faults(), Core(replication=decides))
     pool = replicate(world, faults)
     for machine in world.machines.values():
@@ -109,7 +111,7 @@ def test_nothing_is_installed_while_a_controllee_runs() -> None:
     store = pool.stores[CM1]
     assert store.held is not None
     with pytest.raises(Trouble, match="a controllee runs"):
-        store.install(store.held, "")
+        store.install(Install(1, store.held))
     with pytest.raises(BrokenPromise, match="installed under a running controllee"):
         pool.referees.replaced(pool.world.machines[CM1], store.live)
 
@@ -123,21 +125,113 @@ def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
         pool.referees.replaced(pool.world.machines[CM3], stranger)
 
 
-def forgets_to_keep(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
-    decided = policy.step(rules, state, event, now)
-    effects = tuple(
-        replace(effect, aside="") if isinstance(effect, Install) else effect
-        for effect in decided.effects
-    )
-    return Decision(decided.state, effects)
-
-
 def test_a_policy_that_keeps_nothing_aside() -> None:
     """Referee 2: somebody writes to a copy; the policy repairs it and forgets what was there."""
-    pool = pool_with(replace(REAL_POLICY, step=forgets_to_keep))
+    pool = pool_with(changed(Install, save_live=None))
     pool.sides[CM3].writer.write()
     with pytest.raises(BrokenPromise, match="cm3: content .* is overwritten, and kept nowhere"):
         pool.world.run_for(2_000)
+
+
+def changed(kind: type, **fields: object) -> Policy:
+    """The real policy, but its effects of that kind have these fields."""
+
+    def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
+        decided = policy.step(rules, state, event, now)
+        effects = [replace(it, **fields) if isinstance(it, kind) else it for it in decided.effects]
+        return Decision(decided.state, tuple(effects))
+
+    return replace(REAL_POLICY, step=step)
+
+
+def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
+    """Referee 2: the leader's files are gutted, and only the leader saves the version before."""
+    pool = pool_with(changed(Install, save_held=None))
+    accidents.strike(pool.sides[CM1], accidents.gutted)
+    with pytest.raises(BrokenPromise, match="cm[23]: content .* is overwritten, and kept nowhere"):
+        pool.world.run_for(2_000)
+
+
+def test_a_long_line_that_is_saved_as_a_leftover() -> None:
+    """Referee 2: such a copy alarms nobody, and is deleted in time."""
+    pool = pool_with(changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
+    pool.world.run_for(40_000)
+    accidents.strike(pool.sides[CM1], accidents.gutted)
+    with pytest.raises(BrokenPromise, match="ms of writes as the leftover of a failover"):
+        pool.world.run_for(2_000)
+
+
+def power_cut_of_all(pool: Pool) -> None:
+    pool.faults = replace(pool.faults, unsynced=1.0)
+    for machine in pool.world.machines.values():
+        machine.power_off()
+    for machine in pool.world.machines.values():
+        machine.power_on()
+    pool.world.run_for(SETTLE_MS)
+
+
+def test_a_version_of_the_last_seconds_wins_over_a_crash_image() -> None:
+    pool = pool_with()
+    before = pool.stores[CM1].content
+    power_cut_of_all(pool)
+    assert pool.world.counters["crash images"] == 1
+    assert all(pool.referees.contents.contains(it.live, before) for it in pool.stores.values())
+    assert pool.stores[CM1].catalog.concerns == [Concern.LEFTOVER]
+
+
+def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
+    pool = pool_with()
+    pool.stores[CM1].full = True
+    pool.world.run_for(40_000)
+    pool.stores[CM1].full = False
+    power_cut_of_all(pool)
+    assert pool.world.counters["crash images repaired"] == 1
+    assert all(store.catalog.concerns == [Concern.ALARM] for store in pool.stores.values())
+
+
+def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
+    """Referee 2."""
+    pool = pool_with(changed(Snapshot, gap=BreakCause.UNWATCHED))
+    pool.stores[CM1].full = True
+    pool.world.run_for(40_000)
+    pool.stores[CM1].full = False
+    with pytest.raises(BrokenPromise, match="cm1 takes a crash image"):
+        power_cut_of_all(pool)
+
+
+@pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
+def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
+    """Referee 5: the leader cannot take versions, and its adverts say that all is there."""
+
+    def boasts(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
+        if isinstance(event, Heard):
+            event = Heard(event.sender, replace(event.advert, age_ms=Millis(0)))
+        return policy.step(rules, state, event, now)
+
+    pool = pool_with(replace(REAL_POLICY, step=boasts), mode=mode)
+    pool.stores[CM1].full = True
+    pool.world.run_for(10_000)
+    pool.world.machines[CM1].power_off()
+    with pytest.raises(BrokenPromise, match="ms of writes, it said lag"):
+        pool.world.run_for(SETTLE_MS)
+
+
+@pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
+def test_ordinary_failovers_ask_and_alarm_nobody(mode: Arbitration) -> None:
+    """Each member loses power as leader, and stays off for longer than REPLICATION_MAX_LAG."""
+    pool = pool_with(faults=ReplicaFaults(max_lag_ms=Millis(10_000), unsynced=1.0), mode=mode)
+    world = pool.world
+    for _ in range(4):
+        (leader,) = world.leaders()
+        world.machines[leader].power_off()
+        world.run_for(SETTLE_MS + 40_000)
+        assert any(machine.tree for machine in world.machines.values())
+        world.machines[leader].power_on()
+        world.run_for(SETTLE_MS)
+    assert not world.counters["replication: refused"]
+    assert {it for store in pool.stores.values() for it in store.catalog.concerns} == {
+        Concern.LEFTOVER
+    }
 
 
 def daemon_of_had(pool: Pool, name: Name = CM1) -> Daemon:
@@ -161,6 +255,7 @@ def test_a_flush_that_is_confirmed_too_early() -> None:
 def test_a_start_that_failed_owes_nothing_of_an_earlier_leadership() -> None:
     """Seed 41189: that one's last state was kept aside long ago."""
     pool = pool_with()
+    converge(pool.world)
     daemon, seen = pool.daemon_of(CM1), pool.referees.seen[CM1]
     assert daemon is not None
     seen.last = Legacy(Term(64), pool.referees.contents.write(NOTHING, 0))

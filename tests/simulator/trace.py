@@ -26,14 +26,18 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import NO_CONFIG, Arbitration, CommandKind, Hold, Name
+from tests.simulator import accidents
 from tests.simulator.configuring import UnknownCommand, configured, millis
 from tests.simulator.faults import Faults
 from tests.simulator.machine import Machine
+from tests.simulator.replica_faults import ReplicaFaults, replicated
+from tests.simulator.replication import replicate
 from tests.simulator.swarm import views
 from tests.simulator.world import World, pool_of
 
 RULE = "----"
 STEADY = Faults(delay_ms=(2, 2), start_ms=(200, 200))  # No dice: recordings stay comparable.
+COPIES = ReplicaFaults(write_ms=(5_000, 5_000))
 APART_MS = 50  # Between the boots of two members.
 FOREVER_MS = 1 << 40  # A SIGSTOP without an end in sight.
 
@@ -68,10 +72,11 @@ class Script:
     # -- the pool and time -----------------------------------------------------------------------
 
     def pool(self, words: list[str]) -> None:
-        """`pool SIZE [none|majority|lock] [primary] [replicates] [witness] [off] [lease=T]
+        """`pool SIZE [none|majority|lock] [primary] [replicates|copies] [witness] [off] [lease=T]
         [errands=NAME,…]`.
 
-        The first boots last.
+        The first boots last. `replicates`: the replication daemons say what `replica` tells them.
+        `copies`: they run the real policy, and the scheduler writes every five seconds.
         """
         timing: dict[str, Any] = {
             "unfit_cooldown_ms": 60_000,
@@ -83,10 +88,13 @@ class Script:
         named = given.pop("errands", "")
         timing["errands"] = tuple(CommandKind(name) for name in named.split(",") if name)
         timing |= {f"{name}_ms": millis(value) for name, value in given.items()}
+        copies = "copies" in words
         modes = [mode for mode in Arbitration if mode.value in words]
         mode = modes[0] if modes else Arbitration.MAJORITY
         rules = pool_of(int(words[0]), words.count("witness"), mode, **timing)
-        self._world = world = World(rules, 0, STEADY)
+        self._world = world = World(replicated(rules, COPIES) if copies else rules, 0, STEADY)
+        if copies:
+            replicate(world, COPIES)
         if "off" not in words:
             for place, name in enumerate(reversed(world.names)):
                 world.at(place * APART_MS, world.machines[name].power_on)
@@ -206,6 +214,24 @@ class Script:
         said = [word for word in words if "=" in word or word == "silent"]
         for name in words[: len(words) - len(said)]:
             self.machine(name).replication.set(said)
+
+    def state(self, words: list[str]) -> None:
+        """`state MEMBER kill-daemon|disk-full|disk-works|show|ACCIDENT` (accidents.py)."""
+        assert self.world.replicas is not None, "only in a pool with `copies`"
+        side, what = self.world.replicas.sides[Name(words[0])], words[1]
+        store = side.store
+        if what == "kill-daemon":
+            side.kill()
+        elif what in {"disk-full", "disk-works"}:
+            store.full = what == "disk-full"
+        elif what == "show":
+            lag = side.daemon.replica.lag_ms if side.daemon else "unknown"
+            saved = zip(store.catalog.asides, store.catalog.concerns, strict=True)
+            copies = ", ".join(f"{content} ({concern.value})" for content, concern in saved)
+            shown = f"holds content {store.content}, live {store.live}, lag {lag} ms"
+            self.world.say(side.machine.name, f"{shown}; saved: {copies or 'nothing'}")
+        else:
+            accidents.strike(side, {one.__name__: one for one in accidents.ALL}[what])
 
     def no_tree(self, words: list[str]) -> None:
         """`no-tree MEMBER`: once its controllee has ended no new init can be raised there."""
@@ -348,6 +374,7 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.no_tree,
         Script.foreign,
         Script.replica,
+        Script.state,
         Script.disk_works,
         Script.disk_stalls,
         Script.unkillable,

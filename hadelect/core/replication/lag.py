@@ -25,7 +25,7 @@ from hadelect.core.replication.records import (
 )
 from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, State
 from hadelect.core.versions import End, Line, newer, within
-from hadelect.core.vocabulary import Millis
+from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32
 FRESH_MS = 1_000  # A leader whose files were unchanged so shortly ago is idle.
@@ -41,7 +41,7 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
     """0 on the member that wrote the newest state, and on a copy of an idle leader's."""
     if state.writes or not (state.known or state.held):
         return Millis(0)
-    if wrote_newest(state) and nobody_led_unheard(state):
+    if wrote_newest(state) and nobody_led_unheard(rules, state):
         return Millis(0)
     if shares_newest(rules, state) or follows_idle_leader(state):
         return Millis(0)
@@ -77,9 +77,9 @@ def wrote_newest(state: State) -> bool:
     return not terms.others_led_since(state)
 
 
-def nobody_led_unheard(state: State) -> bool:
-    """Whether this run has seen the last leadership end, or every peer has said what it knows."""
-    return state.leadership.end_seen or all(peer.advert is not None for peer in state.peers)
+def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
+    """Whether this run has seen the last leadership end, or every peer says what it knows."""
+    return state.leadership.end_seen or not lines.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
@@ -227,7 +227,8 @@ def is_held(state: State, line: Line) -> bool:
 def apply(state: Draft, claim: Claim) -> None:
     record, match = state.lag, state.lag.match(claim.peer)
     match = replace(match, copied_until=max(match.copied_until, claim.complete_at))
-    if claim.current_at > match.current_until:
+    ours = max(state.provenance.term, state.version.term if state.version else NO_TERM)
+    if claim.knows == ours and claim.current_at > match.current_until:  # Not of another line.
         match = replace(match, holds=claim.line.end, current_until=claim.current_at)
     state.lag = record = with_match(record, match)
     if state.writes:

@@ -57,7 +57,7 @@ class Match:
     led: Term = NO_TERM  # The last term that it led, as far as we know.
     copied_until: Millis = LONG_AGO  # The held version has all that the member had at this time.
     holds: End | None = None  # The last version of our line that it was seen to hold, …
-    current_until: Millis = LONG_AGO  # … and when that one last had all of the state.
+    current_until: Millis = LONG_AGO  # … and when that one last had all of our line.
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,12 @@ def of_held(state: State, line: Line) -> Save | None:
     if held is None or held.version.digest == line.version.digest:
         return None
     cause = break_after(line, held)
-    if contains(line, held) or cause is BreakCause.ADOPTED:
+    chosen = (
+        cause is BreakCause.ADOPTED
+        and line.last_break
+        and line.last_break.place > held.version.place
+    )
+    if contains(line, held) or chosen:
         return before_break(cause) if cause else None
     if state.live.dirty and continue_held(state) and cause is None:
         return None  # The live files have all of it, and are saved.
