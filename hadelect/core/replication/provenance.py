@@ -103,8 +103,21 @@ def on_started(state: Draft) -> None:
         gap = BreakCause.ADOPTED
     elif state.live.other_directory:
         gap = BreakCause.OTHER_DIRECTORY
+    elif gap is None and have_vanished(state):
+        gap = BreakCause.VANISHED
     state.provenance = Provenance(state.had.told.term, Phase.RUNNING, gap)
     state.live = replace(state.live, other_directory=False, cut_before=None)
+
+
+def have_vanished(state: State) -> bool:
+    """Whether the files were seen missing, and were not repaired since.
+
+    Example: they are deleted under the scheduler, and the daemon restarts. It sees them missing
+    before HAD says that the scheduler still runs, and gives up the writes of this very term.
+    """
+    phase = state.provenance.phase
+    gave_up = phase is Phase.COPY and state.terms.highest_foreign == state.had.told.term
+    return bool(state.live.missing) or phase is Phase.REPLACED or (gave_up and not state.clean)
 
 
 def on_looked(state: Draft, event: Looked) -> None:
