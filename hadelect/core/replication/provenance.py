@@ -12,7 +12,7 @@ A start leads to RUNNING from every phase, and another member's version to COPY.
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lines
-from hadelect.core.replication.events import Found, Looked
+from hadelect.core.replication.events import UNKNOWN_MS, Found, Looked
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
 from hadelect.core.versions import BreakCause, Line, newer
@@ -127,7 +127,7 @@ def on_looked(state: Draft, event: Looked) -> None:
     if event.other_directory:
         if state.role is Role.WRITING:  # The controllee writes there, too.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
-    elif event.missing:
+    elif event.missing and not is_emptied_by_cut(state, event):
         on_missing(state)
     elif not event.dirty:
         on_all_taken(state, in_use=event.in_use)
@@ -135,6 +135,14 @@ def on_looked(state: Draft, event: Looked) -> None:
         on_crash_image(state, written_after=state.now - event.changed_ms > cut)
     elif record.phase is Phase.ENDED and not event.in_use:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
+
+
+def is_emptied_by_cut(state: State, event: Looked) -> bool:
+    """A power cut can empty a state of few files. If no file is left, no time tells who did it."""
+    cut = state.live.cut_before
+    if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
+        return False
+    return event.dirty and state.now - event.changed_ms <= cut
 
 
 def on_crash_image(state: Draft, *, written_after: bool) -> None:
