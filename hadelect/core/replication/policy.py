@@ -243,6 +243,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_controllee_started(state: Draft) -> None:
+    state.had = replace(state.had, refused="")
     provenance.on_started(state)
     orders.drop_waiting_restore(state)
 
