@@ -293,7 +293,7 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
     else:
         where = flushing.successor or "another member"
         state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
-    state.had = replace(state.had, flushing=None, flushed=state.had.flushed or not outcome)
+    state.had = replace(state.had, flushing=None)
     state.do(ErrandDone(flushing.id, ok=not outcome, because=outcome))
 
 
@@ -302,13 +302,11 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
     if not lines.may_write(state, flushing.term):
         return f"here is {state.version} of a later leadership: nothing is taken"
     lasted, wanted = state.now - flushing.since, flushing.successor
-    if wanted in state.shares_with:
-        return ""
     if not flushing.snapped:
         if state.live.missing or (state.live.looked and not provenance.are_ours(state)):
             return f"nothing is left to take: {state.live.missing or 'the files were replaced'}"
         return (state.job.trouble or "it takes too long") if lasted >= rules.flush_ms else None
-    if state.held is None or is_elsewhere(rules, state, wanted):
+    if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
         return ""
     if lasted >= rules.flush_ms:
         return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
