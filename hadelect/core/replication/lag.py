@@ -20,6 +20,7 @@ from hadelect.core.replication.records import (
     Confirmation,
     LagRecord,
     Match,
+    Phase,
     shifted,
     with_match,
 )
@@ -152,7 +153,7 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
     """Call it before the provenance changes: the files may have old writes that `held` lacks."""
     told = state.had.told
     at = told.since or LONG_AGO  # A new run may find a controllee that has run since then.
-    if state.clean:
+    if state.clean and state.provenance.phase is not Phase.RUNNING:
         at = max(at, state.live.checked_at)
     elif provenance.are_ours(state):
         at = state.lag.match(rules.me).copied_until
