@@ -104,7 +104,7 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
         return False, ""  # Prepare finds out whether the last leader was one of them.
-    if state.live.missing:
+    if state.live.missing and not (hopeless and state.job.lacks_room):
         # The remedy is named only when nothing is left to try.
         hint = how_to_go_on(state) if hopeless or state.role is Role.WRITING else ""
         return False, f"the state is missing: {state.live.missing}{hint}"

@@ -193,7 +193,8 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
         on_fetch_failed(rules, state, work, event)
         return
     because = event.because
-    if event.failure is Failure.NO_ROOM_TO_SAVE:
+    state.job = replace(state.job, lacks_room=event.failure is Failure.NO_ROOM_TO_SAVE)
+    if state.job.lacks_room:
         because += f"; make room, or give that copy up: {ACCEPT} --accept-unsaved --reason WHY`"
     if isinstance(work, Restore):
         orders.on_restore_failed(state, because)

@@ -165,6 +165,7 @@ class Job:
     again_at: Millis = LONG_AGO  # No work on our own files before then …
     failures: int = 0  # … because so many pieces in a row failed, …
     trouble: str = ""  # … for this reason.
+    lacks_room: bool = False  # The last of them had no room to save what it replaces.
     saved_at: tuple[Millis, ...] = ()  # When the last few installations saved something.
 
 
