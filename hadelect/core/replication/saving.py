@@ -35,13 +35,23 @@ def of_held(state: State, line: Line) -> Save | None:
     if held is None or held.version.digest == line.version.digest:
         return None
     cause = break_after(line, held)
-    if contains(line, held) or cause is BreakCause.ADOPTED:
+    if contains(line, held) or (cause is BreakCause.ADOPTED and not missed_term(line, held)):
         return before_break(cause) if cause else None
     if state.live.dirty and continue_held(state) and cause is None:
         return None  # The live files have all of it, and are saved.
     because = f"{line.version} went on without it"
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
     return Save(because, concern, lag.parted_ms(state, line))
+
+
+def missed_term(line: Line, held: Line) -> bool:
+    """Whether `line` comes from a copy that had no version of the held one's term.
+
+    Example: cm3 adopts its files alone, as 66.1. Then cm2 leads term 65 for a day. The operator
+    did not mean to replace that day.
+    """
+    terms = [end.term for end in (*line.ends, line.end)]
+    return terms[0] < held.version.term and held.version.term not in terms
 
 
 def of_live(state: State, line: Line) -> Save | None:
