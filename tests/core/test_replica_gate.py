@@ -20,7 +20,16 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, PreVoteReply, Report, Resign, Vote, VoteRequest
 from hadelect.core.queries import copy_now, standing_of, unfit_because
 from hadelect.core.queries import copy_of as copy_of_peer
-from hadelect.core.replica_gate import UNKNOWN_YET, lacks_daemon, led_before, newest_heard, told_of
+from hadelect.core.replica_gate import (
+    UNKNOWN_YET,
+    age,
+    handover_refusal,
+    lacks_daemon,
+    led_before,
+    newest_heard,
+    told_of,
+    too_old,
+)
 from hadelect.core.replication.events import Told
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
@@ -29,6 +38,7 @@ from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
     ControlleeState,
+    Hold,
     Millis,
     Name,
     Outcome,
@@ -823,3 +833,33 @@ def test_a_vote_names_the_state_of_the_voter() -> None:
     effects = member.hear(B, VoteRequest(Term(65), Millis(9), Millis(3000), "", None))
     (vote,) = sent(effects, Vote, B)
     assert vote.replica == copy_of(5)
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_the_daemon_hears_of_an_ended_controllee_only_in_a_pause(*, paused: bool) -> None:
+    """An ordinary restart must not wait for a version of the last writes."""
+    hold = Hold(A, untouched=paused, because="work", since=0, until=0)
+    rules = replace(RULES, hold=hold)
+    member = running(copy_of(5))
+    assert not told_of(rules, member.state).stopped
+    ended = replace(member.state.controllee, state=ControlleeState.STOPPED)
+    assert told_of(rules, replace(member.state, controllee=ended)).stopped == paused
+
+
+def test_the_daemon_hears_that_no_controllee_runs_while_the_last_copy_is_made() -> None:
+    member = leaving()
+    assert not told_of(RULES, member.state).stopped
+    effects = member.feed(dead(member))
+    assert asked(effects).errand is FLUSH
+    told = told_of(RULES, member.state)
+    assert (told.leads, told.started, told.stopped) == (True, True, True)
+
+
+def test_without_replication_no_copy_holds_up_a_move() -> None:
+    state = leader_of(rules_of(), B).state
+    assert not too_old(rules_of(), state, copy_of(5, lag_ms=Millis(10**9)))
+    assert handover_refusal(rules_of(), state, B) == ""
+
+
+def test_a_member_without_a_copy_has_no_age() -> None:
+    assert age(Replica()) == "none"

@@ -6,11 +6,16 @@ from hypothesis import strategies as st
 
 from hadelect.core.versions import (
     ENDS_KEPT,
+    BreakCause,
     Line,
     Version,
+    as_break,
+    break_after,
+    break_cause,
     conflicting,
     contains,
     continued,
+    continues,
     newer,
     newest,
 )
@@ -161,3 +166,25 @@ def test_newest_of_many() -> None:
     assert newest([v(1, 2), None, v(2, 1), v(1, 9)]) == v(2, 1)
     assert newest([None]) is None
     assert newest([]) is None
+
+
+def test_a_line_continues_only_the_versions_from_its_last_break_on() -> None:
+    before, after = lived([0, 0])
+    broken = as_break(after, BreakCause.EDITED)
+    later = lived([0, 1], broken, "later")[-1]
+    assert contains(later, before)
+    assert not continues(later, before)
+    assert break_after(later, before) is BreakCause.EDITED
+    assert continues(later, broken)
+    assert continues(later, None)
+    assert as_break(after, None) == after
+
+
+def test_a_line_does_not_continue_what_it_does_not_contain() -> None:
+    first, second = lived([0, 0])
+    assert not continues(first, second)
+
+
+def test_a_cause_of_a_later_release_is_still_a_break() -> None:
+    assert [break_cause(one.value) for one in BreakCause] == list(BreakCause)
+    assert break_cause("something-new") is BreakCause.UNKNOWN

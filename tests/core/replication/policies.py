@@ -70,6 +70,10 @@ class Disk:
     noted_at: Millis = Millis(0)
     number: int = field(default_factory=count(1).__next__)  # Of the store.
 
+    def put(self, content: Content | None, now: Millis) -> None:
+        """Other live files, of which no daemon is told."""
+        self.live, self.changed_at = content, now
+
 
 class NoRoomToSave(Exception):
     pass
@@ -177,12 +181,12 @@ class Daemon:
 
     def lose_live(self) -> None:
         """Somebody removes the live files."""
-        self.disk.live = None
+        self.disk.put(None, self.pool.now)
         self.feed(events.Changed(settled=True))
 
     def put_live(self, *numbers: int) -> None:
         """Somebody replaces the live files."""
-        self.disk.live, self.disk.changed_at = frozenset(numbers), self.pool.now
+        self.disk.put(frozenset(numbers), self.pool.now)
         self.feed(events.Changed(settled=False))
         self.feed(events.Changed(settled=True))
 
@@ -215,7 +219,9 @@ class Daemon:
                 missing = "gone" if not disk.live and held else ""
                 dirty = (disk.live or EMPTY) != held
                 disk.other_directory &= dirty
-                changed = Millis(self.pool.now - disk.changed_at)
+                changed = (
+                    UNKNOWN_MS if disk.live is None else Millis(self.pool.now - disk.changed_at)
+                )
                 other = disk.other_directory
                 return events.Looked(effect.id, dirty, missing, self.writing, other, changed)
             case effects.Mark():
@@ -355,19 +361,34 @@ class Pool:
 
     # --- what happens --------------------------------------------------------------------------
 
-    def start(self, *names: Name, connect: bool = True) -> None:
+    def start(self, *names: Name, connect: bool = True, work: bool = True) -> None:
         for name in names or self.names:
             self.daemons[name] = Daemon(self, name, self.disks[name])
         for name in names or self.names:
             for other in self.daemons:
                 if connect and other != name:
                     self.connect(name, other)
-        self.run()
+        self.run(work=work)
 
     def stop(self, name: Name) -> None:
         for other in [other for other in self.daemons if other != name]:
             self.cut(name, other)
         self.daemons.pop(name, None)
+
+    def reboot(self, name: Name, *, off_ms: int = 0) -> None:
+        """Its power is cut. Its daemon is not started again."""
+        self.stop(name)
+        self.disks[name].boot += 1
+        if name in self.running:
+            self.running.discard(name)
+            self.tell(None)
+        self.wait(off_ms)
+
+    def mount(self, name: Name, *numbers: int) -> None:
+        """Another directory hides the live files. The daemon ends, and is not started again."""
+        self.stop(name)
+        self.disks[name].put(frozenset(numbers), self.now)
+        self.disks[name].other_directory = True
 
     def connect(self, one: Name, other: Name) -> None:
         both = frozenset({one, other})
@@ -483,6 +504,33 @@ class Pool:
         self.tell(name, number)
         self.run()
 
+    def end(self) -> None:
+        """The controllee ends, and nobody leads."""
+        self.running.clear()
+        self.tell(None)
+        self.run()
+
+    def pause(self, name: Name, number: Term) -> None:
+        """The controllee ends, and its member goes on leading."""
+        self.running.discard(name)
+        self.tell(name, number, stopped=True)
+        self.run()
+
+    def ask_again(self, name: Name, number: Term) -> effects.ErrandDone | None:
+        """A leader whose controllee has ended asks for its state; None: no answer yet."""
+        self.serial += 1
+        self.daemons[name].feed(events.Prepare(self.serial, number))
+        self.run()
+        return self.answer(name)
+
+    def resume(self, name: Name, number: Term) -> None:
+        """As HAD does, it asks first if its copy is not ready."""
+        if not self.daemons[name].replica.ready:
+            answer = self.ask_again(name, number)
+            assert answer
+            assert answer.ok, answer.because
+        self.run_controllee(name, number)
+
     def flush(self, name: Name, number: Term, successor: Name | None) -> effects.ErrandDone | None:
         """The controllee is dead."""
         self.running.discard(name)
@@ -494,6 +542,18 @@ class Pool:
     def write(self, name: Name, number: int) -> None:
         self.daemons[name].write(number)
         self.run()
+
+    def restore(self, name: Name, source: Version | str | None) -> effects.Answer:
+        """`hadelect state restore`; with None, `hadelect state adopt`."""
+        self.daemons[name].feed(events.AskRestore(8, source, "it is better"))
+        self.run()
+        return self.daemons[name].answers[-1]
+
+    def saved(self, name: Name) -> list[tuple[list[int], Concern]]:
+        disk = self.disks[name]
+        return [
+            (sorted(copy), how.concern) for copy, how in zip(disk.asides, disk.saves, strict=True)
+        ]
 
     def live(self, name: Name) -> list[int]:
         return sorted(self.disks[name].live or EMPTY)

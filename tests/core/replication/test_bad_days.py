@@ -359,7 +359,7 @@ def test_a_flush_that_is_asked_for_again_after_a_new_term() -> None:
 def test_files_that_were_deleted_while_nobody_watched() -> None:
     """What was written after the last version is lost: the next life knows that, too."""
     pool = leading()
-    pool.wait(11_000)
+    pool.wait(11_250)  # A write may have come after the last check.
     crashed(pool)
     pool.disks[A].live = None
     for _ in range(2):

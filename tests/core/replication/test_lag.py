@@ -8,7 +8,8 @@ from hadelect.core.replication.effects import Announce, Fetch, Install, Mark, No
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.replication.lag import FRESH_MS, age_ms, lag_ms
 from hadelect.core.replication.policy import lag_at
-from hadelect.core.versions import Replica, Version
+from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
+from hadelect.core.versions import End, Replica, Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
@@ -646,7 +647,8 @@ def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
         pool.wait(1_000)
     pool.running.discard(B)
     pool.tell(None)
-    assert lag(pool, B) == 0
+    # A new run that hears no peer cannot know that nobody has led meanwhile.
+    assert (lag(pool, B) == 0) == then.endswith("lead")
     pool.daemons[B].feed(events.Told(A, term(9, A)))
     assert lag(pool, B) >= pool.now - written_at
 
@@ -884,3 +886,76 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
     pool.wait(10_000)
     assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
     assert bool(pool.daemons[A].replica.problem) == had_is_lost
+
+
+def test_a_new_term_does_not_confirm_writes_that_nobody_has_checked() -> None:
+    pool = leading()
+    pool.daemons[A].blind = True
+    pool.daemons[A].write(2, seen=False)
+    pool.wait(5_000)
+    pool.run_controllee(A, term(4))
+    assert pool.live(B) == [1]
+    assert lag(pool, B) >= 5_000
+
+
+def test_a_stored_lag_about_another_line_says_nothing_of_the_held_one() -> None:
+    """The run ended between an installation and its note."""
+    pool = leading()
+    pool.wait(12_000)
+    pool.stop(B)
+    disk = pool.disks[B]
+    disk.note = replace(disk.note, lag_of=End(FIRST, 99))
+    pool.start(B, connect=False)
+    assert lag(pool, B) == UNKNOWN_MS
+
+
+def test_the_last_leader_shows_0_after_a_restart_only_when_its_peers_have_spoken() -> None:
+    """Seed 108651: another member may have led while its daemon was away."""
+    pool = leading()
+    pool.end()
+    pool.stop(A)
+    pool.wait(5_000)
+    pool.start(A, connect=False)
+    assert lag(pool, A) >= 5_000
+    for name in (B, C):
+        pool.connect(A, name)
+    pool.run()
+    assert lag(pool, A) == 0
+
+
+def test_a_restore_makes_every_copy_current() -> None:
+    pool = leading()
+    pool.daemons[A].write(2, seen=False)
+    pool.wait(250)
+    crashed(pool).wait(6_000)
+    assert lag(pool, C) > 0
+    assert pool.restore(B, None).ok
+    pool.wait(2_000)
+    assert lag(pool, B) == lag(pool, C) == 0
+
+
+def test_a_record_on_another_clock_has_the_same_ages_and_unknown_stays_unknown() -> None:
+    record = LagRecord(Confirmation(Millis(7), FIRST), matches=(Match(B, copied_until=Millis(5)),))
+    moved = LagRecord(Confirmation(Millis(10), FIRST), matches=(Match(B, copied_until=Millis(8)),))
+    assert shifted(record, 3) == moved
+    assert record.match(C) == Match(C)
+
+
+def test_a_later_leadership_is_stored_at_once() -> None:
+    """The next run of the last leader must not believe that it wrote last."""
+    pool = leading()
+    pool.end()
+    for number in (SECOND, THIRD):
+        pool.daemons[A].feed(events.Told(None, number))
+        assert pool.disks[A].note.others == number
+
+
+def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
+    """Our HAD has not named that term to this run, but our scheduler may have written in it."""
+    pool = leading()
+    pool.mute.update((A, C))
+    pool.wait(20_000)
+    line, since = pool.disks[A].held, Millis(20_000)
+    advert = Advert(line, sure=True, age_ms=since, others=SECOND, wrote=FIRST)
+    pool.daemons[B].feed(events.Heard(A, advert))
+    assert lag(pool, B) >= since

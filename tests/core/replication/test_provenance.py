@@ -1,0 +1,681 @@
+"""Only what our own scheduler wrote continues the state: each phase, and each way out of it."""
+
+import pytest
+
+from hadelect.core.replication import events
+from hadelect.core.replication.effects import Concern, Install, Look, Mark, Matter, Note, Snapshot
+from hadelect.core.replication.events import Failure
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.replication.state import Role
+from hadelect.core.versions import BreakCause
+from hadelect.core.vocabulary import Millis, Name
+from tests.core.replication.policies import EMPTY, A, B, C, Pool, said, term
+from tests.core.replication.test_policy import ALL, FIRST, SECOND, crashed, leading
+
+ALARM, KEPT, LEFTOVER = Concern.ALARM, Concern.KEPT, Concern.LEFTOVER
+AGAIN = term(4, A)
+
+
+def stored(pool: Pool, name: Name = A) -> Provenance:
+    record = pool.disks[name].provenance
+    assert record is not None
+    return record[0]
+
+
+def cause(pool: Pool, name: Name = A) -> BreakCause | None:
+    """Of the last break in the line that this member holds."""
+    held = pool.disks[name].held
+    assert held is not None
+    return held.last_break.cause if held.last_break else None
+
+
+def all_have(pool: Pool, *numbers: int) -> bool:
+    return all(pool.live(name) == list(numbers) for name in ALL)
+
+
+def nothing_is_saved(pool: Pool) -> bool:
+    return not any(pool.saved(name) for name in ALL)
+
+
+def stopped() -> Pool:
+    """A has led, everybody has its write, and nobody leads now."""
+    pool = leading()
+    pool.wait(6_000)
+    pool.end()
+    pool.wait(1_000)
+    return pool
+
+
+def paused() -> Pool:
+    pool = leading()
+    pool.wait(6_000)
+    pool.pause(A, FIRST)
+    pool.wait(1_000)
+    return pool
+
+
+def restart(pool: Pool, name: Name = A) -> None:
+    """Only its daemon. HAD has not spoken to the new one yet."""
+    pool.stop(name)
+    pool.start(name)
+
+
+# --- Ordinary days ---
+
+
+def test_the_record_follows_a_start_an_end_and_the_next_leader() -> None:
+    pool = leading()
+    assert (stored(pool), stored(pool, B)) == (Provenance(FIRST, Phase.RUNNING), Provenance())
+    pool.daemons[A].write(2, seen=False)
+    pool.end()
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    pool.lead(B, SECOND)
+    assert (stored(pool), stored(pool, B)) == (Provenance(), Provenance(SECOND, Phase.RUNNING))
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_the_writes_of_a_dying_scheduler_are_its_own() -> None:
+    pool = leading()
+    pool.tell(None)
+    pool.run()
+    pool.write(A, 2)
+    assert stored(pool).phase is Phase.RUNNING
+    pool.running.clear()
+    pool.wait(1_000)
+    assert stored(pool).phase is Phase.ENDED
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_a_pause_takes_the_last_writes_and_saves_nothing() -> None:
+    pool = leading()
+    pool.daemons[A].write(2, seen=False)
+    pool.pause(A, FIRST)
+    assert stored(pool).phase is Phase.ENDED
+    assert all_have(pool, 1, 2)
+    pool.wait(25_000)
+    pool.resume(A, FIRST)
+    pool.write(A, 3)
+    assert stored(pool).phase is Phase.RUNNING
+    assert all_have(pool, 1, 2, 3)
+    assert nothing_is_saved(pool)
+
+
+@pytest.mark.parametrize("was_paused", [False, True])
+def test_a_write_that_overtakes_the_word_of_the_start_is_no_edit(*, was_paused: bool) -> None:
+    pool = paused() if was_paused else stopped()
+    pool.running.add(A)
+    pool.write(A, 2)
+    pool.run_controllee(A, FIRST if was_paused else AGAIN)
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_the_end_of_a_paused_leadership_needs_no_work() -> None:
+    pool = paused()
+    pool.begun.clear()
+    pool.end()
+    assert not pool.begun
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+
+
+def test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here() -> None:
+    """Its sender is gone, and a snapshot would need its place on the disk."""
+    pool = leading()
+    pool.daemons[A].fails.update({Snapshot: Failure.DISK, Install: Failure.DISK})
+    pool.write(A, 2)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.write(B, 3)
+    for name in (B, C):
+        pool.stop(name)
+    pool.daemons[A].fails.clear()
+    pool.wait(11_000)
+    assert (pool.live(A), pool.saved(A)) == ([1, 3], [([1, 2], LEFTOVER)])
+
+
+def test_a_flush_that_is_asked_twice_saves_nothing() -> None:
+    pool = leading()
+    pool.daemons[A].write(2, seen=False)
+    for _ in range(2):
+        pool.tell(A, FIRST, stopped=True)
+        assert (answer := pool.flush(A, FIRST, B))
+        assert answer.ok
+        pool.tell(A, FIRST)
+        assert stored(pool).phase is Phase.ENDED
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_a_change_noticed_during_the_first_look_leaves_an_untouched_standby_equal() -> None:
+    """With Slurm, such standbys were taken for different after a power cut."""
+    pool = stopped()
+    pool.reboot(B, off_ms=1_000)
+    pool.start(B, work=False)
+    daemon = pool.daemons[B]
+    assert isinstance(daemon.work[0], Look)
+    pool.begun.clear()
+    daemon.feed(events.Changed(settled=True))
+    pool.run()
+    assert daemon.state.clean
+    assert [type(work) for _, work in pool.begun] == [Look]
+
+
+# --- A new run of the daemon ---
+
+
+def test_a_new_daemon_beside_a_running_scheduler_goes_on() -> None:
+    pool = leading()
+    pool.daemons[A].write(2, seen=False)
+    restart(pool)
+    pool.tell(A, FIRST)
+    pool.run()
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_a_new_daemon_in_a_pause_knows_that_the_scheduler_has_ended() -> None:
+    pool = paused()
+    restart(pool)
+    pool.tell(A, FIRST, stopped=True)
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+
+
+def test_writes_before_an_end_that_no_daemon_saw_are_taken_and_the_version_is_kept() -> None:
+    pool = crashed(leading())
+    pool.disks[A].put(frozenset({2}), pool.now)
+    pool.start(A)
+    assert all_have(pool, 2)
+    assert cause(pool) is BreakCause.UNWATCHED
+    assert [pool.saved(name) for name in ALL] == [[([1], KEPT)]] * 3
+
+
+def test_an_end_that_no_daemon_saw_saves_nothing_if_nothing_changed() -> None:
+    pool = crashed(leading())
+    pool.start(A)
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert nothing_is_saved(pool)
+
+
+def test_a_start_that_no_daemon_saw_keeps_the_version_before_it() -> None:
+    pool = stopped()
+    pool.stop(A)
+    pool.running.add(A)
+    pool.disks[A].put(frozenset({2}), pool.now)
+    pool.start(A)
+    assert all_have(pool, 2)
+    assert pool.saved(B) == [([1], KEPT)]
+
+
+def test_a_record_from_before_the_last_installation_proves_nothing() -> None:
+    pool = stopped()
+    old = pool.disks[A].provenance
+    pool.lead(B, SECOND)
+    pool.stop(A)
+    pool.disks[A].provenance = old
+    pool.start(A)
+    assert stored(pool) == Provenance()
+
+
+def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None:
+    pool = leading()
+    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.end()
+    pool.daemons[A].put_live(2)
+    pool.daemons[A].fails.clear()
+    pool.wait(1_000)
+    assert all_have(pool, 2)
+    assert pool.saved(B) == [([1], KEPT)]
+
+
+def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
+    """The catalog tells who took the held version. The leader's scheduler writes meanwhile."""
+    pool = leading()
+    pool.daemons[A].write(2, seen=False)
+    for name in (C, B, A):
+        pool.stop(name)
+        disk = pool.disks[name]
+        note = disk.note
+        disk.provenance, disk.note = None, Note(note.known, note.age_ms, note.others)
+        pool.start(name)
+        pool.tell(A, FIRST)
+        pool.wait(1_000)
+    assert [stored(pool, name).phase for name in ALL] == [Phase.RUNNING, Phase.COPY, Phase.COPY]
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+    assert [pool.daemons[name].replica.lag_ms for name in ALL] == [0, 0, 0]
+
+
+def test_a_standby_without_a_record_makes_no_version_of_its_files() -> None:
+    pool = stopped()
+    pool.stop(B)
+    pool.disks[B].provenance, pool.disks[B].live = None, frozenset({9})
+    pool.start(B)
+    pool.wait(6_000)
+    assert (pool.live(A), pool.version(B)) == ([1], pool.version(A))
+
+
+# --- An administrator's changes ---
+
+
+@pytest.mark.parametrize("was_paused", [False, True])
+def test_changes_on_the_last_leader_are_taken_as_one_break(*, was_paused: bool) -> None:
+    pool = paused() if was_paused else stopped()
+    pool.given_up.add(8)  # The administrator replaces it himself.
+    for number in (8, 9):
+        pool.daemons[A].put_live(number)
+        pool.wait(25_000)
+        assert all_have(pool, number)
+    assert cause(pool) is BreakCause.EDITED
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+def test_changes_in_a_pause_are_a_version_before_the_scheduler_starts_again() -> None:
+    pool = paused()
+    pool.daemons[A].write(9, settled=False)
+    pool.resume(A, FIRST)
+    assert all_have(pool, 1, 9)
+    assert pool.saved(B) == [([1], ALARM)]
+
+
+def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
+    pool = paused()
+    pool.daemons[A].fails[Look] = Failure.DISK
+    pool.daemons[A].put_live(9)
+    pool.run()
+    pool.daemons[A].fails.clear()
+    assert (answer := pool.flush(A, FIRST, B))
+    assert answer.ok
+    assert (pool.live(B), pool.saved(B)) == ([9], [([1], ALARM)])
+
+
+def test_changes_on_a_standby_stay_until_somebody_leads_and_never_spread() -> None:
+    pool = stopped()
+    pool.daemons[B].put_live(9)
+    pool.wait(25_000)
+    assert (pool.live(A), pool.live(B)) == ([1], [9])
+    pool.lead(B, SECOND)
+    assert all_have(pool, 1)
+    assert [pool.saved(name) for name in ALL] == [[], [([9], ALARM)], []]
+
+
+def test_changes_on_a_former_leader_are_not_taken_once_a_later_version_is_known() -> None:
+    pool = stopped()
+    pool.stop(A)
+    pool.lead(B, SECOND)
+    pool.end()
+    pool.disks[A].put(frozenset({9}), pool.now)
+    pool.start(A, connect=False)
+    pool.daemons[A].feed(events.Prepare(99, AGAIN, pool.daemons[B].state.version))
+    pool.wait(6_000)
+    assert pool.version(A) == f"{FIRST}.2"
+    assert (pool.live(A), pool.saved(A)) == ([1], [([9], ALARM)])
+
+
+# --- Files that are gone ---
+
+
+def test_files_that_replace_a_deleted_state_do_not_continue_it() -> None:
+    """Seed 93802: the last leader's files are deleted and cannot be rebuilt, and somebody writes
+    new ones. Its next run must not take them for the last writes of its scheduler.
+    """
+    pool = stopped()
+    for name in (B, C):
+        pool.stop(name)
+    pool.daemons[A].fails[Install] = Failure.GONE
+    pool.daemons[A].lose_live()
+    pool.run()
+    assert stored(pool).phase is Phase.REPLACED
+    pool.stop(A)
+    pool.disks[A].live = frozenset({9})
+    pool.start(A, B)
+    assert pool.live(B) == [1]
+    pool.lead(A, AGAIN)
+    assert (pool.live(A), pool.saved(A)) == ([1], [([9], ALARM)])
+
+
+def test_what_a_scheduler_writes_after_its_files_vanished_is_a_break() -> None:
+    pool = leading()
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.write(A, 2)
+    pool.wait(1_000)
+    assert all_have(pool, 2)
+    assert cause(pool) is BreakCause.VANISHED
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+@pytest.mark.parametrize("writes_first", [False, True])
+@pytest.mark.parametrize("what", ["daemon", "HAD"])
+def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_first: bool) -> None:
+    """The scheduler runs on, but the daemon sees the files missing while it does not know that."""
+    pool = leading()
+    pool.daemons[A].lose_live()
+    pool.run()
+    if what == "daemon":
+        restart(pool)
+    else:
+        pool.daemons[A].feed(events.HadGone())
+    pool.wait(1_000)
+    if writes_first:
+        pool.write(A, 2)
+    pool.tell(A, FIRST)
+    pool.daemons[A].write(2)
+    pool.wait(3_000)
+    assert all_have(pool, 2)
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
+    """HAD has decided by an earlier report."""
+    pool = stopped()
+    pool.daemons[A].fails[Install] = Failure.DISK
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.write(A, 9)
+    pool.run_controllee(A, AGAIN)
+    pool.wait(3_000)
+    assert (pool.live(B), pool.saved(B)) == ([9], [([1], ALARM)])
+
+
+def test_a_copy_that_is_found_missing_stays_a_copy() -> None:
+    pool = leading()
+    pool.daemons[B].fails[Install] = Failure.EMPTY
+    pool.write(A, 2)
+    assert pool.daemons[B].state.live.missing
+    assert stored(pool, B) == Provenance()
+
+
+def test_files_deleted_in_a_pause_come_back_before_the_start() -> None:
+    pool = paused()
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.resume(A, FIRST)
+    pool.write(A, 2)
+    assert all_have(pool, 1, 2)
+    assert nothing_is_saved(pool)
+
+
+def test_a_start_ends_an_earlier_refusal() -> None:
+    """The files came back, so HAD started without asking again."""
+    pool = paused()
+    daemon = pool.daemons[A]
+    daemon.fails[Install] = Failure.DISK
+    daemon.lose_live()
+    assert (answer := pool.ask_again(A, FIRST))
+    assert not answer.ok
+    daemon.put_live(1)
+    pool.run()
+    pool.resume(A, FIRST)
+    assert daemon.state.role is Role.WRITING
+
+
+def test_a_start_on_nothing_stays_quiet_though_its_first_version_fails() -> None:
+    pool = stopped()
+    daemon = pool.daemons[A]
+    daemon.fails.update({Install: Failure.DISK, Snapshot: Failure.EMPTY})
+    daemon.lose_live()
+    daemon.feed(events.Accept(7, "we begin anew", empty=True))
+    pool.lead(A, AGAIN)
+    daemon.fails.clear()
+    pool.wait(11_000)
+    assert (pool.live(B), pool.saved(B)) == ([], [([1], KEPT)])
+
+
+# --- A power cut ---
+
+
+def cut_after(silent_ms: int, content: frozenset[int]) -> Pool:
+    """A could take no version for so long. Then its power was cut, which left these files."""
+    pool = leading()
+    pool.wait(12_000)
+    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.write(A, 2)
+    pool.wait(silent_ms)
+    pool.disks[A].put(content, pool.now)
+    pool.reboot(A)
+    return pool
+
+
+def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None:
+    pool = cut_after(2_000, frozenset({2}))
+    pool.start(A)
+    pool.wait(6_000)
+    assert all_have(pool, 1)
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert [pool.saved(name) for name in ALL] == [[([2], LEFTOVER)], [], []]
+
+
+def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() -> None:
+    pool = cut_after(20_000, frozenset({2}))
+    pool.start(A)
+    assert all_have(pool, 2)
+    assert cause(pool) is BreakCause.POWER_CUT
+    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+@pytest.mark.parametrize(("silent_ms", "wins"), [(2_000, 1), (20_000, 2)])
+@pytest.mark.parametrize("then", ["restart", "reboot"])
+def test_the_verdict_on_a_crash_image_outlasts_the_run(
+    then: str, silent_ms: int, wins: int
+) -> None:
+    pool = cut_after(silent_ms, frozenset({2}))
+    pool.start(A, connect=False)
+    assert pool.live(A) == [2]
+    if then == "reboot":
+        pool.reboot(A, off_ms=1_000)
+    restart(pool)
+    pool.wait(6_000)
+    assert all_have(pool, wins)
+
+
+def test_a_run_that_ends_before_its_first_look_does_not_hide_the_power_cut() -> None:
+    pool = cut_after(2_000, frozenset({2}))
+    pool.start(A, work=False)
+    restart(pool)
+    pool.wait(6_000)
+    assert all_have(pool, 1)
+
+
+@pytest.mark.parametrize("content", [frozenset({2}), EMPTY], ids=["torn", "emptied"])
+def test_after_a_power_cut_of_all_members_no_operator_is_needed(content: frozenset[int]) -> None:
+    pool = cut_after(2_000, content)
+    pool.reboot(B)
+    pool.reboot(C)
+    pool.now = Millis(pool.now + 3_600_000)
+    pool.start()
+    pool.lead(A, AGAIN)
+    assert all_have(pool, 1)
+    assert all(concern is LEFTOVER for name in ALL for _, concern in pool.saved(name))
+
+
+def test_files_that_vanished_long_after_the_version_are_no_crash_image() -> None:
+    pool = cut_after(20_000, EMPTY)
+    pool.start(A)
+    assert all_have(pool, 1)
+    assert pool.daemons[A].replica.lag_ms >= 20_000
+
+
+def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
+    """Nothing tells how long the scheduler has written after the version."""
+    pool = cut_after(2_000, EMPTY)
+    pool.disks[A].live = None
+    pool.start(A)
+    assert pool.daemons[A].replica.lag_ms >= 2_000
+
+
+def test_a_power_cut_after_the_end_of_the_scheduler_leaves_a_crash_image() -> None:
+    """The kernel had not written the files yet. Their times are from before the record."""
+    pool = stopped()
+    pool.disks[A].live = frozenset({2})
+    pool.reboot(A, off_ms=1_000)
+    pool.start(A)
+    pool.wait(6_000)
+    assert all_have(pool, 1)
+
+
+def test_changes_after_a_shutdown_are_an_administrators() -> None:
+    pool = stopped()
+    pool.reboot(A, off_ms=1_000)
+    pool.disks[A].put(frozenset({9}), pool.now)
+    pool.start(A)
+    assert all_have(pool, 9)
+    assert cause(pool) is BreakCause.EDITED
+
+
+def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
+    pool = cut_after(2_000, frozenset({2}))
+    pool.disks[A].torn = True
+    pool.start(A, connect=False)
+    pool.lead(A, AGAIN)
+    pool.wait(1_000)
+    assert pool.live(A) == [2]
+    assert cause(pool) is BreakCause.POWER_CUT
+    assert "cannot be had" in said(pool.daemons[A], Matter.LOSS)[0]
+
+
+def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> None:
+    pool = stopped()
+    pool.stop(A)
+    pool.stop(C)
+    pool.disks[B].torn = True
+    pool.daemons[B].put_live(9)
+    pool.prepare(B, SECOND)
+    pool.wait(6_000)
+    assert (answer := pool.answer(B))
+    assert not answer.ok
+    assert "`hadelect state adopt" in answer.because
+    pool.daemons[B].feed(events.Accept(7, "nothing else is left", loss=True))
+    pool.lead(B, SECOND)
+    assert cause(pool, B) is BreakCause.ADOPTED
+
+
+# --- Another directory ---
+
+
+@pytest.mark.parametrize("name", [A, B])
+def test_another_directory_is_not_the_state(name: Name) -> None:
+    pool = stopped()
+    pool.mount(name, 9)
+    pool.start(name)
+    pool.lead(name, term(5, name))
+    assert all_have(pool, 1)
+    assert pool.saved(name) == [([9], ALARM)]
+    assert "another directory" in pool.disks[name].saves[0].because
+
+
+def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
+    pool = leading()
+    pool.wait(250)
+    pool.mount(A)
+    pool.end()
+    pool.start(A)
+    assert all_have(pool, 1)
+    assert pool.daemons[A].replica.lag_ms > 0
+
+
+@pytest.mark.parametrize("had_speaks_first", [False, True])
+def test_another_directory_under_a_running_scheduler_is_a_break(*, had_speaks_first: bool) -> None:
+    pool = leading()
+    pool.mount(A, 9)
+    pool.start(A, work=not had_speaks_first)
+    pool.tell(A, FIRST)
+    pool.wait(3_000)
+    assert all_have(pool, 9)
+    assert cause(pool) is BreakCause.OTHER_DIRECTORY
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+def test_a_flush_takes_nothing_from_another_directory() -> None:
+    pool = paused()
+    pool.mount(A, 9)
+    pool.start(A, work=False)
+    pool.tell(A, FIRST, stopped=True)
+    assert (answer := pool.flush(A, FIRST, B))
+    assert not answer.ok
+    assert pool.live(B) == [1]
+
+
+def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
+    pool = leading()
+    pool.mount(A, 9)
+    pool.running.clear()
+    pool.start(A)
+    pool.tell(A, FIRST, stopped=True)
+    pool.daemons[A].fails[Look] = Failure.DISK
+    pool.write(A, 10)
+    pool.flush(A, FIRST, B)
+    pool.wait(30_000)
+    assert (answer := pool.answer(A))
+    assert not answer.ok
+    assert pool.live(B) == [1]
+
+
+def test_a_flush_waits_for_a_look_at_files_that_are_not_ours() -> None:
+    """A flush that comes to a new daemon before HAD has named the leader."""
+    pool = leading()
+    pool.stop(A)
+    pool.disks[A].provenance = (Provenance(), pool.now, 0)
+    pool.start(A, work=False)
+    pool.begun.clear()
+    assert (answer := pool.flush(A, FIRST, B))
+    assert not answer.ok
+    assert not [work for _, work in pool.begun if isinstance(work, Mark | Snapshot)]
+
+
+# --- Files that two members share ---
+
+
+def sharing() -> Pool:
+    """A leads, and B has the same files."""
+    pool = leading()
+    pool.daemons[A].feed(events.SharesFiles((B,)))
+    pool.daemons[B].feed(events.SharesFiles((A,)))
+    return pool
+
+
+def test_a_standby_never_touches_files_that_it_shares() -> None:
+    pool = sharing()
+    pool.begun.clear()
+    pool.daemons[B].write(2)
+    pool.write(A, 2)
+    pool.wait(25_000)
+    assert B not in {name for name, _ in pool.begun}
+    assert (pool.daemons[B].replica.lag_ms, pool.daemons[B].replica.ready) == (0, False)
+
+
+def test_a_member_starts_on_the_files_that_it_shares_with_the_last_leader() -> None:
+    pool = sharing()
+    pool.daemons[B].write(2)
+    pool.end()
+    assert stored(pool) == Provenance()
+    pool.lead(B, SECOND)
+    assert (pool.live(B), pool.live(C)) == ([1, 2], [1, 2])
+    assert pool.saved(C) == [([1], KEPT)]
+
+
+def test_a_flush_needs_no_word_of_a_successor_that_shares_the_files() -> None:
+    """The third member still needs the last writes: it is told that it has them all."""
+    pool = sharing()
+    pool.daemons[A].write(2, seen=False)
+    assert (answer := pool.flush(A, FIRST, B))
+    assert answer.ok
+    assert pool.live(C) == [1, 2]
+
+
+def test_a_version_of_files_that_became_a_copy_meanwhile_proves_nothing() -> None:
+    pool = sharing()
+    pool.daemons[A].write(2)
+    pool.end()
+    assert stored(pool) == Provenance()
+
+
+def test_a_break_that_is_found_during_a_snapshot_is_still_to_come() -> None:
+    pool = leading()
+    daemon = pool.daemons[A]
+    daemon.write(2)
+    daemon.feed(events.SharesFiles((B,)))
+    pool.run_controllee(A, AGAIN)
+    assert stored(pool).gap is BreakCause.ADOPTED

@@ -1,0 +1,269 @@
+"""Whatever is replaced by something that does not continue it is saved first."""
+
+import pytest
+
+from hadelect.core.replication import events, saving
+from hadelect.core.replication.effects import Fetch, Matter, Snapshot
+from hadelect.core.replication.events import Failure
+from hadelect.core.versions import BreakCause
+from hadelect.core.vocabulary import Name
+from tests.core.replication.policies import A, B, C, Pool, said, term, warned
+from tests.core.replication.test_policy import ALL, FIRST, SECOND, leading
+from tests.core.replication.test_provenance import (
+    AGAIN,
+    ALARM,
+    KEPT,
+    LEFTOVER,
+    all_have,
+    cause,
+    nothing_is_saved,
+    paused,
+    stopped,
+)
+
+
+def test_only_a_break_that_nobody_ordered_alarms() -> None:
+    quiet = {one for one in BreakCause if saving.before_break(one).concern is not ALARM}
+    ordered = {BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START}
+    assert quiet == {*ordered, BreakCause.UNWATCHED}
+
+
+# --- Failovers ---
+
+
+def failed_over(apart_ms: int, *, taken: bool) -> Pool:
+    """A wrote 2 so long after it was cut off. B has led since, and A is back."""
+    pool = leading()
+    pool.wait(40_000)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.wait(apart_ms)
+    if not taken:
+        pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.write(A, 2)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.write(B, 3)
+    for name in (B, C):
+        pool.connect(A, name)
+    pool.wait(11_000)
+    assert all_have(pool, 1, 3)
+    return pool
+
+
+@pytest.mark.parametrize("taken", [True, False])
+def test_the_last_seconds_before_a_failover_alarm_nobody(*, taken: bool) -> None:
+    pool = failed_over(3_000, taken=taken)
+    assert [pool.saved(name) for name in ALL] == [[([1, 2], LEFTOVER)], [], []]
+    assert not [words for words in warned(pool.daemons[A]) if "saved" in words]
+
+
+@pytest.mark.parametrize("taken", [True, False])
+def test_writes_of_long_after_the_last_copy_alarm(*, taken: bool) -> None:
+    pool = failed_over(35_000, taken=taken)
+    assert pool.saved(A) == [([1, 2], ALARM)]
+    assert "`hadelect status` says what to do" in said(pool.daemons[A], Matter.CONFLICT)[0]
+
+
+@pytest.mark.parametrize("rebooted", [True, False])
+def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: bool) -> None:
+    pool = leading()
+    pool.wait(40_000)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    pool.daemons[A].write(3, settled=False)
+    (pool.reboot if rebooted else pool.stop)(A)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.write(B, 4)
+    pool.wait(40_000)
+    pool.start(A)
+    pool.tell(B, SECOND)
+    pool.run()
+    assert all_have(pool, 1, 4)
+    assert {concern for _, concern in pool.saved(A)} == {LEFTOVER}
+
+
+def test_a_member_that_was_away_during_a_break_saves_its_copy_too() -> None:
+    pool = stopped()
+    pool.stop(C)
+    pool.daemons[A].put_live(9)
+    pool.lead(A, AGAIN)
+    pool.write(A, 10)
+    pool.start(C)
+    pool.tell(A, AGAIN)
+    pool.run()
+    assert (pool.live(C), pool.saved(C)) == ([9, 10], [([1], ALARM)])
+    pool.write(A, 11)
+    assert len(pool.saved(C)) == 1
+
+
+# --- The first start ---
+
+
+def with_files_of_their_own() -> Pool:
+    pool = Pool()
+    for number, name in enumerate(ALL, 1):
+        pool.disks[name].live = frozenset({number})
+    pool.start()
+    return pool
+
+
+def test_the_first_leaders_files_win_and_the_others_alarm() -> None:
+    pool = with_files_of_their_own()
+    pool.lead(A, FIRST)
+    assert all_have(pool, 1)
+    assert [pool.saved(name) for name in ALL] == [[], [([2], ALARM)], [([3], ALARM)]]
+
+
+def test_files_adopted_before_the_first_start_win_and_alarm_nobody() -> None:
+    pool = with_files_of_their_own()
+    assert pool.restore(B, None).ok
+    pool.lead(A, FIRST)
+    assert all_have(pool, 2)
+    assert [pool.saved(name) for name in ALL] == [[([1], KEPT)], [], [([3], KEPT)]]
+
+
+# --- Restore and adopt ---
+
+
+@pytest.mark.parametrize("name", [A, C])
+def test_adopted_files_are_the_state_and_the_answer_says_how_to_undo_it(name: Name) -> None:
+    pool = stopped()
+    pool.mount(name, 9)
+    pool.start(name)
+    assert "`hadelect state restore copy-1 --reason WHY`" in pool.restore(name, None).text
+    assert all_have(pool, 9)
+    assert cause(pool, B) is BreakCause.ADOPTED
+    assert [pool.saved(one) for one in ALL] == [[([1], KEPT)]] * 3
+    assert pool.restore(name, "copy-1").ok
+    assert all_have(pool, 1)
+    assert pool.saved(B) == [([1], KEPT), ([9], KEPT)]
+
+
+def test_a_restore_of_the_same_content_saves_nothing() -> None:
+    pool = stopped()
+    assert "undoes" not in pool.restore(B, pool.daemons[B].state.version).text
+    assert nothing_is_saved(pool)
+
+
+def test_a_leader_restores_in_a_pause_and_goes_on_from_there() -> None:
+    pool = paused()
+    pool.daemons[A].put_live(9)
+    pool.run()
+    assert not pool.restore(B, "copy-1").ok
+    assert pool.restore(A, "copy-1").ok
+    pool.resume(A, FIRST)
+    pool.write(A, 2)
+    assert all_have(pool, 1, 2)
+    assert pool.saved(B) == [([1], ALARM), ([9], KEPT)]
+
+
+def test_a_winner_with_a_lower_term_starts_on_what_was_adopted() -> None:
+    """Its versions follow when HAD has raised the term."""
+    pool = stopped()
+    pool.daemons[C].put_live(9)
+    assert pool.restore(C, None).ok
+    assert pool.version(C) == f"{term(1, C)}.1"
+    pool.lead(B, term(1, B))
+    pool.write(B, 10)
+    assert (pool.live(B), pool.live(A)) == ([9, 10], [9])
+    pool.run_controllee(B, SECOND)
+    assert all_have(pool, 9, 10)
+
+
+def test_an_adoption_replaces_what_its_member_had_not_received_without_alarm() -> None:
+    pool = leading()
+    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.write(A, 2)
+    pool.wait(35_000)
+    pool.write(A, 3)
+    pool.end()
+    pool.daemons[C].put_live(9)
+    assert pool.restore(C, None).ok
+    assert pool.saved(A) == [([1, 2, 3], KEPT)]
+
+
+def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
+    """C adopts alone, and is switched off. B leads a lower term, and writes for long."""
+    pool = stopped()
+    for name in (A, B):
+        pool.cut(C, name)
+    pool.daemons[C].put_live(9)
+    assert pool.restore(C, None).ok
+    pool.stop(C)
+    pool.lead(B, term(1, B))
+    pool.wait(35_000)
+    pool.write(B, 2)
+    pool.end()
+    pool.start(C)
+    assert all_have(pool, 9)
+    assert pool.saved(B) == [([1, 2], ALARM)]
+
+
+# --- No room to save ---
+
+
+def waive(pool: Pool, name: Name) -> None:
+    pool.daemons[name].feed(events.Accept(7, "the disk is full", unsaved=True))
+    assert pool.daemons[name].answers[-1].ok
+    pool.run()
+
+
+def test_without_room_to_save_a_copy_stays_until_an_operator_gives_it_up_once() -> None:
+    pool = leading()
+    pool.disks[B].no_room_to_save = True
+    for number in (8, 9):
+        pool.daemons[B].put_live(number)
+        pool.wait(5_000)
+        assert pool.live(B) == [number]
+        assert "--accept-unsaved" in pool.daemons[B].replica.problem
+        waive(pool, B)
+        assert pool.live(B) == [1]
+
+
+def test_without_room_to_save_a_leader_takes_no_break() -> None:
+    pool = leading()
+    pool.disks[A].no_room_to_save = True
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.write(A, 2)
+    pool.wait(5_000)
+    assert pool.live(B) == [1]
+    assert "--accept-unsaved" in pool.daemons[A].replica.problem
+    waive(pool, A)
+    assert (pool.live(B), pool.saved(B)) == ([2], [([1], ALARM)])
+
+
+def test_without_room_to_save_an_adoption_is_refused_with_the_remedy() -> None:
+    pool = stopped()
+    pool.disks[B].no_room_to_save = True
+    pool.daemons[B].put_live(9)
+    answer = pool.restore(B, None)
+    assert not answer.ok
+    assert "--accept-unsaved" in answer.text
+    waive(pool, B)
+    assert pool.restore(B, None).ok
+    assert all_have(pool, 9)
+
+
+def test_a_start_that_has_no_room_to_save_is_refused_with_the_remedy() -> None:
+    pool = stopped()
+    pool.disks[B].no_room_to_save = True
+    pool.daemons[B].put_live(9)
+    assert (answer := pool.prepare(B, SECOND))
+    assert not answer.ok
+    assert "--accept-unsaved" in answer.because
+    waive(pool, B)
+    pool.lead(B, SECOND)
+    assert all_have(pool, 1)
+
+
+def test_a_warning_replaces_the_earlier_ones_of_its_topic_and_stops_no_start() -> None:
+    pool = stopped()
+    daemon = pool.daemons[B]
+    for topic, texts in (("saved", ("one",)), ("set-up", ("two",)), ("saved", ("three",))):
+        daemon.feed(events.Warned(topic, texts))
+    assert daemon.replica.warnings == ("two", "three")
+    assert daemon.replica.ready
