@@ -6,32 +6,21 @@ from hypothesis import strategies as st
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Look, Mark, Restore, Snapshot
 from hadelect.core.replication.events import Failure
+from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
 from tests.core.replication.policies import EMPTY, A, B, C, Disk, Pool
 
 WHO = st.sampled_from([A, B, C])
-MOVES = st.one_of(
-    st.tuples(st.just("write"), WHO),
-    st.tuples(st.just("scribble"), WHO),
-    st.tuples(st.just("lead"), WHO),
-    st.tuples(st.just("storm"), WHO),  # Starts without asking.
-    st.tuples(st.just("flush"), WHO),
-    st.tuples(st.just("end"), WHO),
-    st.tuples(st.just("restart"), WHO),
-    st.tuples(st.just("crash"), WHO),
-    st.tuples(st.just("cut"), WHO),
-    st.tuples(st.just("heal"), WHO),
-    st.tuples(st.just("wipe"), WHO),
-    st.tuples(st.just("fail"), WHO),
-    st.tuples(st.just("mend"), WHO),
-    st.tuples(st.just("work"), WHO),
-    st.tuples(st.just("hear"), WHO),
-    st.tuples(st.just("wait"), WHO),
-    st.tuples(st.just("long"), WHO),
-    st.tuples(st.just("accept"), WHO),
-    st.tuples(st.just("restore"), WHO),
-    st.tuples(st.just("unwanted"), WHO),
-    st.tuples(st.just("reload"), WHO),
+MOVES = st.tuples(
+    st.sampled_from(
+        [
+            *("write", "lead", "storm", "flush", "end", "pause", "resume", "unwanted", "reload"),
+            *("restart", "crash", "reboot", "cut", "heal", "fail", "mend", "fill"),
+            *("scribble", "wipe", "swap", "mount", "accept", "restore", "bring_back", "adopt"),
+            *("work", "hear", "wait", "long"),
+        ]
+    ),
+    WHO,
 )
 KINDS = (Look, Mark, Snapshot, Fetch, Install, Restore)
 
@@ -45,6 +34,7 @@ class Player:
         self.term = Term(0)
         self.writes = 0
         self.leader: Name | None = None
+        self.paused = False
 
     def play(self, move: str, who: Name) -> None:
         getattr(self, move)(who)
@@ -52,7 +42,12 @@ class Player:
     def end_leadership(self) -> None:
         self.pool.running.clear()
         self.pool.tell(None)
-        self.leader = None
+        self.leader, self.paused = None, False
+
+    def elect(self, who: Name) -> None:
+        """HAD raises the term above the versions that a restore has made."""
+        last = max([self.term, *(Term(term) for term, _ in self.pool.places)])
+        self.term = next_term(last, self.pool.names.index(who))
 
     def up(self, who: Name | None) -> bool:
         return who in self.pool.daemons
@@ -62,10 +57,16 @@ class Player:
             self.writes += 1
             self.pool.daemons[self.leader].write(self.writes, settled=self.writes % 3 != 0)
 
+    def finish_installation(self, who: Name) -> None:
+        """Nothing notices a write in the moment of a switch."""
+        while self.up(who) and any(isinstance(it, Install) for it in self.pool.daemons[who].work):
+            self.pool.daemons[who].do_work()
+
     def scribble(self, who: Name) -> None:
         """Somebody writes to the files of a member, perhaps while nobody watches them. Where he has
         emptied them before, what was there is given up: the last leader may go on from that.
         """
+        self.finish_installation(who)
         self.writes += 1
         if self.pool.disks[who].live is None:
             self.pool.given_up.update(*self.pool.disks[who].asides[-1:])
@@ -79,7 +80,7 @@ class Player:
         if not self.up(who):
             return
         self.end_leadership()
-        self.term = next_term(self.term, self.pool.names.index(who))
+        self.elect(who)
         answer = self.pool.prepare(who, self.term)
         self.leader = who
         if answer is None:
@@ -89,9 +90,10 @@ class Player:
             self.pool.run_controllee(who, self.term)
 
     def storm(self, who: Name) -> None:
+        """It starts without asking."""
         if self.up(who) and self.pool.current(who):
             self.end_leadership()
-            self.term = next_term(self.term, self.pool.names.index(who))
+            self.elect(who)
             self.leader = who
             self.pool.running.add(who)
             self.pool.tell(who, self.term)
@@ -108,13 +110,75 @@ class Player:
     def end(self, _who: Name) -> None:
         self.end_leadership()
 
+    def pause(self, _who: Name) -> None:
+        if self.up(self.leader) and self.leader in self.pool.running:
+            self.paused = True
+            self.pool.pause(self.leader, self.term)
+
+    def resume(self, _who: Name) -> None:
+        leader = self.leader
+        if leader is None or not self.paused:
+            return
+        if not self.pool.daemons[leader].replica.ready:
+            answer = self.pool.ask_again(leader, self.term)
+            if answer is None or not answer.ok:
+                return
+        self.paused = False
+        self.pool.run_controllee(leader, self.term)
+
+    def reboot(self, who: Name) -> None:
+        """The power cut leaves the files of a running scheduler without one of its writes."""
+        disk = self.pool.disks[who]
+        if who in self.pool.running and disk.live:
+            disk.put(disk.live - {max(disk.live)}, self.pool.now)
+        self.crash(who)
+        self.pool.reboot(who, off_ms=100)
+        self.restart(who)
+
+    def swap(self, who: Name) -> None:
+        """An administrator replaces the live files, after the daemon has seen their writer end."""
+        self.finish_installation(who)
+        disk = self.pool.disks[who]
+        phase = self.pool.daemons[who].state.provenance.phase if self.up(who) else None
+        if phase in {None, Phase.RUNNING} or who in self.pool.running:
+            return
+        self.give_up_live(who)
+        if phase is Phase.EDITED and disk.held:  # His changes are one break.
+            self.pool.given_up.update(disk.kept[disk.held.version])
+        self.writes += 1
+        self.pool.daemons[who].put_live(self.writes)
+
+    def mount(self, who: Name) -> None:
+        self.give_up_live(who)
+        self.writes += 1
+        self.pool.mount(who, self.writes)
+        self.restart(who)
+
+    def give_up_live(self, who: Name) -> None:
+        """What no version has is gone by the administrator's own hand."""
+        disk = self.pool.disks[who]
+        held = disk.kept[disk.held.version] if disk.held else EMPTY
+        self.pool.given_up.update((disk.live or EMPTY) - held)
+
+    def fill(self, who: Name) -> None:
+        self.pool.disks[who].no_room_to_save = True
+
+    def adopt(self, who: Name) -> None:
+        if self.up(who) and self.pool.disks[who].live:
+            self.pool.daemons[who].feed(events.AskRestore(8, None, "these are better"))
+
+    def bring_back(self, who: Name) -> None:
+        if self.up(who) and self.pool.disks[who].saves:
+            self.pool.daemons[who].feed(events.AskRestore(8, "copy-1", "it was better"))
+
     def restart(self, who: Name) -> None:
         self.pool.stop(who)
         self.pool.start(who)
         if self.leader:
             leads = self.leader == who
-            started = leads and who in self.pool.running
-            told = events.Told(self.leader, self.term, leads=leads, started=started)
+            stopped = leads and self.paused
+            started = stopped or (leads and who in self.pool.running)
+            told = events.Told(self.leader, self.term, leads, started, stopped)
             self.pool.daemons[who].feed(told)
 
     def crash(self, who: Name) -> None:
@@ -153,6 +217,7 @@ class Player:
             self.pool.daemons[who].fails[kind] = failures[self.writes % len(failures)]
 
     def mend(self, who: Name) -> None:
+        self.pool.disks[who].no_room_to_save = False
         if self.up(who):
             self.pool.daemons[who].fails.clear()
 
