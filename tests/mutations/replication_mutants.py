@@ -1,6 +1,6 @@
 """Single faults of replication, as each referee of the simulator is there to see."""
 
-from tests.mutations.mutant import Mutant, replicated, story, test
+from tests.mutations.mutant import Mutant, story, test
 
 POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_a_power_cut"
 
@@ -14,18 +14,20 @@ REPLICATION = (
         test("replication/test_early_copies.py::test_it_changes_meanwhile"),
     ),
     Mutant(
-        "a line that lost is not kept aside",
-        "core/replication/lines.py",
-        "    if not contains(line, state.held):\n",
-        "    if mine is None:\n",
+        "a line that lost is not saved",
+        "core/replication/saving.py",
+        "    if contains(line, held) or (cause",
+        "    if line or (cause",
         "what one side of a split brain wrote is nowhere any more",
-        replicated(10),
+        test(
+            "core/replication/test_saving.py::test_the_last_seconds_before_a_failover_alarm_nobody"
+        ),
     ),
     Mutant(
         "a flush is confirmed by nobody",
         "core/replication/had_requests.py",
-        "    if state.held is None or wanted in holders or (wanted is None and holders):\n",
-        "    if state.held is None or state.held:\n",
+        " or is_elsewhere(rules, state, wanted):",
+        " or state.held:",
         "the successor starts without what the old leader wrote last",
         test("core/replication/test_preparing.py::test_a_flush_waits_for_its_successor"),
     ),
@@ -43,7 +45,7 @@ REPLICATION = (
         "        if newer(theirs.version, mine) or mends:\n",
         "        if mine is None:\n",
         "copies never follow their leader",
-        replicated(0, 1),
+        test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
     Mutant(
         "only a leader has something to give",
@@ -51,23 +53,23 @@ REPLICATION = (
         "        if peer.up and peer.advert and state.now",
         "        if peer.up and peer.advert and peer.advert.leads and state.now",
         "a winner starts on its old copy beside a member that has the newest",
-        replicated(10),
+        test("core/replication/test_policy.py::test_who_was_away_catches_up_from_anybody"),
     ),
     Mutant(
-        "a stranger's write to a copy comes before what a later leader wrote",
-        "core/replication/work.py",
+        "our last writes come before what a later leader wrote",
+        "core/replication/provenance.py",
         " and not overtaken\n",
         "\n",
         "the newest state, whole on this disk, is written over by it",
         test(
-            "core/replication/test_preparing.py"
-            "::test_what_a_later_leader_wrote_is_here_though_somebody_wrote_to_the_copy"
+            "core/replication/test_provenance.py"
+            "::test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here"
         ),
     ),
     Mutant(
         "a restore waits for the end of a leadership",
         "core/replication/policy.py",
-        ".then(drop_waiting_restore)",
+        "    orders.drop_waiting_restore(state)\n",
         "",
         "all that was written in that leadership is taken back",
         test(
@@ -84,9 +86,9 @@ REPLICATION = (
     ),
     Mutant(
         "an old leader speaks of its files, not of what it holds",
-        "core/replication/lag.py",
-        "    if wrote_newest(state) and is_clean(state) and not state.orphaned:\n",
-        "    if wrote_newest(state) and not state.orphaned:\n",
+        "core/replication/reports.py",
+        "if sure and not state.orphaned else",
+        "if not state.orphaned else",
         "its disk was full: others take its last version for all that it wrote",
         test("core/replication/test_lag.py::test_an_old_leader_that_could_take_no_version"),
     ),
@@ -102,19 +104,24 @@ REPLICATION = (
     ),
     Mutant(
         "whoever led last says all, though its files were lost",
-        "core/replication/policy.py",
-        "        wrote=author if author > found.others else NO_TERM,",
-        "        wrote=author,",
+        "core/replication/provenance.py",
+        "        lose_own_writes(state)\n    else:\n"
+        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n",
+        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n    else:\n"
+        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n",
         "a copy that came back is taken for all that was ever written",
-        test("core/replication/test_lag.py::test_last_writes_of_an_old_leader_that_were_deleted"),
+        test(
+            "core/replication/test_provenance.py"
+            "::test_files_that_vanished_long_after_the_version_are_no_crash_image"
+        ),
     ),
     Mutant(
         "who led last is written down when there is time",
         "core/replication/reports.py",
-        "    led = state.others != state.noted[1]",
+        "    led = foreign != sent.note[1]",
         "    led = False",
-        "an old leader whose last writes were deleted believes, after a power failure, to have all",
-        test("core/replication/test_lag.py::test_last_writes_of_an_old_leader_that_were_deleted"),
+        "after a power failure, an old leader believes that it wrote last",
+        test("core/replication/test_lag.py::test_a_later_leadership_is_stored_at_once"),
     ),
     Mutant(
         "what is not whole here is not asked for",
@@ -132,7 +139,7 @@ REPLICATION = (
         "    sequence = last.sequence + 1 if term == last.term else 1\n",
         "    sequence = last.sequence if term == last.term else 1\n",
         "two contents have one name: who has the older one believes that it has the newer",
-        replicated(0),
+        test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
     Mutant(
         "nobody asks which store took a version",
@@ -185,8 +192,8 @@ REPLICATION = (
     Mutant(
         "a leader asks nobody for a state that it lost",
         "core/replication/had_requests.py",
-        "    if state.writes and not files_are_lost(state):\n",
-        "    if state.writes:\n",
+        "    elif state.writes and not (state.torn and must_repair(state)):\n",
+        "    elif state.writes:\n",
         "it leads without a scheduler until an operator comes, though others have the state",
         test(
             "core/replication/test_preparing.py::test_a_leader_whose_state_is_gone_gets_it_from_another"
@@ -195,37 +202,35 @@ REPLICATION = (
     Mutant(
         "a leadership that nobody followed counts as if all had",
         "core/replication/lag.py",
-        "    if state.forked_at is not None and state.others > state.verified_in:\n",
-        "    if False:\n",
+        "        if match.led > record.confirmed.term:\n",
+        "        if False:\n",
         "more is lost than was said: another went on from before",
         test("core/replication/test_lag.py::test_who_leads_after_us_may_go_on_from_before"),
     ),
     Mutant(
         "a start on no state is forgotten with its consent",
-        "core/replication/lines.py",
-        "    if held is not None and state.began_empty:",
-        "    if held is not None and state.emptied:",
-        "the other members overwrite the earlier state and keep nothing aside",
+        "core/replication/provenance.py",
+        "        gap = BreakCause.EMPTY_START\n",
+        "        pass\n",
+        "its first version is refused, or taken for an accident",
         test(
-            "core/replication/test_bad_days.py"
-            "::test_a_start_on_nothing_is_remembered_until_it_has_a_version"
+            "core/replication/test_provenance.py"
+            "::test_a_start_on_nothing_stays_quiet_though_its_first_version_fails"
         ),
     ),
     Mutant(
-        "the note does not count from a fork",
+        "the stored lag record is not read",
         "core/replication/lag.py",
-        "    return age if state.forked_at is None else",
-        "    return age if True else",
+        "    if found.lag is None:  #",
+        "    if True:  #",
         "after a restart, a start loses more than the lag said",
-        test(
-            "core/replication/test_lag.py::test_a_fork_outlasts_our_next_leadership_and_a_restart"
-        ),
+        test("core/replication/test_lag.py::test_a_restart_does_not_forget_who_never_had_our_line"),
     ),
     Mutant(
         "a member that missed a fork leads, and the lag ignores it",
-        "core/replication/lag.py",
-        "    state = on_fork_continued(rules, state, term)\n",
-        "",
+        "core/replication/terms.py",
+        "        return\n    note_leader(rules, state, term)\n",
+        "        return\n",
         "a start loses more than the lag said",
         test(
             "core/replication/test_lag.py"
@@ -234,8 +239,8 @@ REPLICATION = (
     ),
     Mutant(
         "a line that lacks what was here is as young as that",
-        "core/replication/policy.py",
-        "    if not contains(work.line, state.held):\n",
+        "core/replication/lag.py",
+        "    if not contains_last:\n",
         "    if False:\n",
         "more is lost than was said, and without consent",
         test(
@@ -245,11 +250,12 @@ REPLICATION = (
     Mutant(
         "what others have now of an old leadership, all who led since had",
         "core/replication/lag.py",
-        "    if lives and state.others <= state.verified_in:\n",
-        "    if lives:\n",
+        "    believed = record.vouched.term >= state.terms.highest_foreign\n",
+        "    believed = True\n",
         "its leader starts again, and loses more than was said",
         test(
-            "core/replication/test_lag.py::test_a_line_that_went_another_way_is_as_old_as_who_has_it_says"
+            "core/replication/test_lag.py"
+            "::test_a_word_is_worth_nothing_once_a_later_leadership_is_heard_of"
         ),
     ),
     Mutant(
@@ -263,21 +269,159 @@ REPLICATION = (
     Mutant(
         "who led before says that nothing is missing",
         "core/replication/lag.py",
-        "    if said.wrote and not others_led_after(state, said):\n",
-        "    if said.wrote:\n",
+        "    if advert.wrote and not led_after(state, advert):",
+        "    if advert.wrote:",
         "what a later leader wrote, and no version has, is lost unsaid",
         test(
-            "core/replication/test_lag.py::test_who_led_before_knows_nothing_of_what_was_written_after"
+            "core/replication/test_lag.py"
+            "::test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything"
         ),
     ),
     Mutant(
         "a new daemon takes its files for a copy before HAD has spoken",
         "core/replication/policy.py",
-        "        orphaned_until=Millis(now + rules.young_ms),\n",
-        "        orphaned_until=now,\n",
+        "Had(away_until=Millis(now + rules.young_ms))",
+        "Had()",
         "a leader's own writes go aside while its scheduler is started again",
         test(
             "core/replication/test_bad_days.py::test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state"
+        ),
+    ),
+    Mutant(
+        "files in the place of deleted ones are the state",
+        "core/replication/provenance.py",
+        "Provenance(record.term, Phase.REPLACED)",
+        "record",
+        "what somebody wrote there replaces every copy",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_files_that_replace_a_deleted_state_do_not_continue_it"
+        ),
+    ),
+    Mutant(
+        "a start forgets that the files were missing",
+        "core/replication/provenance.py",
+        "    elif gap is None and have_vanished(state):\n",
+        "    elif False:\n",
+        "the deleted state is replaced everywhere, and nothing is saved",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_vanished_files_are_a_break_though_had_was_away"
+        ),
+    ),
+    Mutant(
+        "an edit counts as the scheduler's write",
+        "core/replication/provenance.py",
+        "    elif record.phase is Phase.ENDED and not event.in_use:\n",
+        "    elif False:\n",
+        "an administrator's mistake replaces every copy, and nothing is saved",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_changes_on_the_last_leader_are_taken_as_one_break"
+        ),
+    ),
+    Mutant(
+        "an end that nobody saw is trusted",
+        "core/replication/provenance.py",
+        "    if missed_end or missed_start:\n",
+        "    if missed_start:\n",
+        "files that were swapped while the daemon was down continue the state",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_writes_before_an_end_that_no_daemon_saw_are_taken_and_the_version_is_kept"
+        ),
+    ),
+    Mutant(
+        "a crash image wins over a whole version",
+        "core/replication/provenance.py",
+        "    if not (written_after or decided):\n",
+        "    if False:\n",
+        "empty files of a power cut replace whole ones",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left"
+        ),
+    ),
+    Mutant(
+        "an old version wins over a crash image",
+        "core/replication/provenance.py",
+        "    if not (written_after or decided):\n",
+        "    if not decided:\n",
+        "all writes since an old version become a quiet leftover",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_files_that_were_written_long_after_the_version_win_and_it_is_saved"
+        ),
+    ),
+    Mutant(
+        "any directory at the path is the state",
+        "core/replication/provenance.py",
+        " and not state.live.other_directory\n",
+        "\n",
+        "files under a mount point replace every copy",
+        test("core/replication/test_provenance.py::test_another_directory_is_not_the_state"),
+    ),
+    Mutant(
+        "a standby does not save what a break replaces",
+        "core/replication/saving.py",
+        "        return before_break(cause) if cause else None\n",
+        "        return None\n",
+        "the good state is left only on the disk that had the accident",
+        test(
+            "core/replication/test_saving.py"
+            "::test_a_member_that_was_away_during_a_break_saves_its_copy_too"
+        ),
+    ),
+    Mutant(
+        "a long fork is a leftover",
+        "core/replication/saving.py",
+        "    return Save(because, concern, lag.parted_ms(state, line))\n\n\ndef missed_term",
+        "    return Save(because, concern)\n\n\ndef missed_term",
+        "hours of writes are saved without an alarm, and soon deleted",
+        test("core/replication/test_saving.py::test_writes_of_long_after_the_last_copy_alarm"),
+    ),
+    Mutant(
+        "an adoption excuses whatever it replaces",
+        "core/replication/saving.py",
+        " and not missed_term(line, held))",
+        ")",
+        "a whole later leadership is replaced without an alarm",
+        test(
+            "core/replication/test_saving.py"
+            "::test_an_adoption_that_replaces_a_later_leadership_alarms"
+        ),
+    ),
+    Mutant(
+        "consent to save nothing lasts for ever",
+        "core/replication/results.py",
+        "    if state.consent.unsaved:\n",
+        "    if False:\n",
+        "later copies are given up though nobody was asked",
+        test(
+            "core/replication/test_saving.py"
+            "::test_without_room_to_save_a_copy_stays_until_an_operator_gives_it_up_once"
+        ),
+    ),
+    Mutant(
+        "the stored lag is believed for any line",
+        "core/replication/lag.py",
+        "    return without_times(record)\n",
+        "    return record\n",
+        "after a crash, a line that lacks writes is as young as the one before",
+        test(
+            "core/replication/test_lag.py"
+            "::test_a_stored_lag_about_another_line_says_nothing_of_the_held_one"
+        ),
+    ),
+    Mutant(
+        "a new term confirms the copies",
+        "core/replication/lag.py",
+        " and state.provenance.phase is not Phase.RUNNING:",
+        ":",
+        "writes that no check has seen are not in the lag",
+        test(
+            "core/replication/test_lag.py"
+            "::test_a_new_term_does_not_confirm_writes_that_nobody_has_checked"
         ),
     ),
 )
