@@ -279,7 +279,8 @@ class Shadow:
                         fds.append(fd)
                     self._set(row, fd)
             is_locked = self._lock_directories()
-            if is_locked or names + sum(1 for _ in self.unwanted()) > FEW:
+            # An intact file may be one that our scheduler wrote and never synced.
+            if is_locked or self._intact or names + sum(1 for _ in self.unwanted()) > FEW:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)
                 return
