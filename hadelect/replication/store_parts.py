@@ -135,6 +135,8 @@ class CatchUp:
         parts.reader.forget()
         with catalog.transaction():
             self._shadow = Shadow(catalog, parts.roots, self.number)
+            if catalog.has_doubtful():  # Our scheduler may have changed it after its last version.
+                self._shadow.survey()
             self._shadow.preserve(parts.packs)
             catalog.put("catching_up", self.number)
         self._steps = self._shadow.steps(self._fill)

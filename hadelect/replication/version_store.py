@@ -23,6 +23,7 @@ from typing import Self
 from hadelect.config.replication import never
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.versions import Line, Version, contains, newer
+from hadelect.replication import disk
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
 from hadelect.replication.disk import (
@@ -487,6 +488,9 @@ class Store:
             elif self.look().dirty:
                 held = self._parts.catalog.need(line.version)
                 repair_version(self._parts, held)
+            else:  # Our scheduler may have written these files, and never synced them.
+                for root in self._parts.roots:
+                    disk.sync_all(root.parent)
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()

@@ -1,0 +1,171 @@
+"""A version that was reported as installed is whole after a power cut.
+
+The standby's state is on a real ext4, which loses all that was not synced.
+"""
+
+import fcntl
+import os
+import random
+import shutil
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.replication import file_tree, file_watcher
+from tests.e2e.disks import Disk, image_of
+from tests.e2e.lan import run
+from tests.replication.machines import Member, replicate, same
+
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
+
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0 or not shutil.which("mkfs.ext4") or not Path("/dev/loop-control").exists(),
+    reason="needs root, mkfs.ext4 and loop devices",
+)
+
+
+class Machine(Member):
+    """Its catalog is on another disk, so that no commit of it syncs the state by the way."""
+
+    def __init__(self, path: Path, disk: Disk) -> None:
+        self.disk = disk
+        super().__init__(path, disk.path)
+
+    def lose_power(self, *, after_commit: bool) -> None:
+        """`after_commit`: the journal has the names and times of new files, but no content."""
+        if after_commit:
+            with (self.disk.path / "other").open("wb", buffering=0) as other:
+                other.write(b"1")
+                os.fsync(other.fileno())
+        fd = os.open(self.disk.path, os.O_RDONLY)
+        fcntl.ioctl(fd, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+        os.close(fd)
+        self.store.close()
+        run("umount", str(self.disk.path))
+        image = image_of(self.disk.path)
+        content = image.read_bytes()
+        image.unlink()  # Another mount namespace may still have the dead one.
+        image.write_bytes(content)
+        run("mount", "-o", "loop", str(image), str(self.disk.path))
+        self.store = self.open()
+
+
+@pytest.fixture
+def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Machine, Member]]:
+    monkeypatch.setattr(file_tree, "RECENT_NS", 0)  # As after REPLICATION_SETTLE.
+    disk = Disk()
+    machine, other = Machine(place / "machine", disk), Member(place / "other")
+    machine.spool.mkdir()
+    machine.queue.write_bytes(b"queue")
+    yield machine, other
+    machine.store.close()
+    other.store.close()
+    disk.close()
+
+
+def catch_up(member: Member) -> None:
+    while member.store.catch_up():
+        pass
+
+
+def submit(member: Member, job: int) -> None:
+    """As Slurm does it: without fsync."""
+    (member.spool / f"job.{job}").mkdir(exist_ok=True)
+    (member.spool / f"job.{job}" / "script").write_bytes(b"script of job %d" % job)
+
+
+def follow(leader: Member, standby: Member, term: int, job: int) -> None:
+    submit(leader, job)
+    leader.store.snapshot(leader.line_of(term))
+    replicate(leader, standby)
+
+
+@pytest.mark.parametrize("catches_up", [True, False])
+def test_what_our_scheduler_never_synced_is_synced_before_it_goes_live_again(
+    pair: tuple[Machine, Member], catches_up: bool
+) -> None:
+    """A former leader's files become its shadow, and the live files with the next version."""
+    machine, other = pair
+    follow(machine, other, 1, 1)
+    for job in (2, 3):
+        follow(other, machine, 2, job)
+        if catches_up:
+            catch_up(machine)
+    machine.lose_power(after_commit=True)
+    assert same(machine, other)
+    assert not machine.store.look(exact=True).dirty
+
+
+def test_the_held_version_is_synced_when_it_is_installed_again(
+    pair: tuple[Machine, Member],
+) -> None:
+    machine, other = pair
+    follow(machine, other, 1, 1)
+    machine.store.install(machine.store.held)
+    machine.lose_power(after_commit=True)
+    assert same(machine, other)
+
+
+def test_the_shadow_catches_up_whatever_the_scheduler_did_last(
+    pair: tuple[Machine, Member],
+) -> None:
+    """What it wrote and removed after the last version is in the files that become the shadow."""
+    machine, other = pair
+    follow(machine, other, 1, 1)
+    shutil.rmtree(machine.spool / "job.1")
+    submit(machine, 9)
+    machine.lose_power(after_commit=True)
+    follow(other, machine, 2, 2)
+    catch_up(machine)
+    shadow = machine.spool.with_name(".spool.hadelect")
+    assert sorted(path.parent.name for path in shadow.glob("*/script")) == ["job.1", "job.2"]
+
+
+def work(member: Member, dice: random.Random) -> None:
+    """Jobs come and go, and files are written over, in place or by a rename."""
+    for _ in range(dice.randint(1, 5)):
+        job = dice.randrange(12)
+        match dice.choice(("submit", "submit", "end", "in place", "rename")):
+            case "submit":
+                submit(member, job)
+            case "end":
+                shutil.rmtree(member.spool / f"job.{job}", ignore_errors=True)
+            case "in place":
+                with member.queue.open("r+b") as file:
+                    file.write(dice.randbytes(5))
+            case _:
+                (member.spool / "new").write_bytes(dice.randbytes(99))
+                (member.spool / "new").rename(member.spool / "state")
+    (member.spool / "turn").write_bytes(dice.randbytes(9))
+
+
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(n, marks=pytest.mark.full) for n in range(2, 20))]
+)
+def test_power_cuts_as_leader_and_as_standby(
+    pair: tuple[Machine, Member], monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    machine, other = pair
+    dice = random.Random(seed)
+    monkeypatch.setattr(file_watcher, "FEW", seed % 2 * file_watcher.FEW)
+    for term in range(1, 12, 2):
+        for _ in range(dice.randint(1, 2)):
+            work(machine, dice)
+            machine.store.snapshot(machine.line_of(term))
+            replicate(machine, other)
+        if dice.random() < 0.7:
+            work(machine, dice)
+        if dice.random() < 0.5:
+            machine.lose_power(after_commit=dice.random() < 0.7)
+        for _ in range(dice.randint(1, 4)):
+            work(other, dice)
+            other.store.snapshot(other.line_of(term + 1))
+            replicate(other, machine)
+            for _ in range(dice.choice((0, 3, 999))):
+                machine.store.catch_up(0)
+            if dice.random() < 0.5:
+                machine.lose_power(after_commit=dice.random() < 0.5)
+            assert same(machine, other)
+            assert not machine.store.look().dirty
