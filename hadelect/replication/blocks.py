@@ -102,7 +102,7 @@ def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
     data_at = 0
     try:
         for at in range(0, size, PIECE):
-            data_at = _next_data(fd, at) if data_at <= at else data_at
+            data_at = next_data(fd, at) if data_at <= at else data_at
             if at + PIECE <= min(data_at, size):
                 while waiting:
                     yield waiting.pop(0).result()
@@ -119,7 +119,7 @@ def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
         wait(waiting)  # A caller that stops early closes the file next.
 
 
-def _next_data(fd: int, at: int) -> int:
+def next_data(fd: int, at: int) -> int:
     """Where the hole at this offset ends; `at` if there is none."""
     try:
         return os.lseek(fd, at, os.SEEK_DATA)

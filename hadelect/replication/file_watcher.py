@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import errno
 import os
 import select
 import stat
@@ -12,8 +13,14 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from hadelect.core.replication.events import Changed
-from hadelect.replication.file_tree import EntryPath, Root, joined, too_long
+from hadelect.core.frozen import dataclass
+from hadelect.core.replication.events import Changed, Checked, Warned
+from hadelect.core.vocabulary import Millis
+from hadelect.replication.disk import printable
+from hadelect.replication.file_tree import EntryPath, Root, joined, parent_of, too_long
+from hadelect.replication.manifest import MAX_PATH
+from hadelect.replication.unseen_writes import NOT_THERE, LivePaths, Poll, SilentFiles, UnseenPaths
+from hadelect.runtime.clock import boottime_ms
 
 # --- Which paths were written since the last poll ---
 #
@@ -21,17 +28,21 @@ from hadelect.replication.file_tree import EntryPath, Root, joined, too_long
 #
 # Law 1: the kernel queues an event before the writer's system call returns. So an empty result
 #        proves that nothing was written between two polls. The exceptions are mapped memory and
-#        hard links; the next exact snapshot finds those writes.
+#        hard links; unseen_writes.py finds those writes.
 # Law 2: a directory is watched before it is listed.
 # Law 3: if the paths are not known, the result is EVERYWHERE.
 
 EVERYWHERE: None = None
 FULL_SCAN_SECONDS = 300.0  # As REPLICATION_INTERVAL's default.
+RETRY_SECONDS = 60.0  # After the watches ran out. An attempt takes all that others have left.
 FEW = 1000  # Up to so many entries are always scanned, which covers mmap and hard links.
 
 _MODIFY, _ATTRIB, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE = 0x2, 0x4, 0x40, 0x80, 0x100, 0x200
 _OVERFLOW, _IGNORED, _ONLY_DIRECTORIES, _DIRECTORY = 0x4000, 0x8000, 0x0100_0000, 0x4000_0000
-_MASK = _MODIFY | _ATTRIB | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE | _ONLY_DIRECTORIES
+_CLOSE_WRITE = 0x8  # Also the end of the last mapping of a file that is closed.
+_NO_FOLLOW = 0x0200_0000
+_NAMES = _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE
+_MASK = _MODIFY | _ATTRIB | _CLOSE_WRITE | _NAMES | _ONLY_DIRECTORIES
 _HEAD = struct.Struct("iIII")  # Watch, what happened, cookie, length of the name.
 _AT_ONCE = 1 << 18  # Bytes.
 
@@ -49,8 +60,10 @@ class WrittenPaths:
     def __init__(self, roots: Sequence[Root], *, shadows: bool = False) -> None:
         """`shadows`: watch the shadows instead, by inode and not by name."""
         self.made_at = time.monotonic()
+        self.unseen = UnseenPaths()  # Written too, but without an event.
         self._roots = roots
         self._shadows = shadows
+        self._retry_at = 0.0
         self._fd = -1
         self._places: dict[int, EntryPath] = {}  # By watch: a directory in a root.
         self._above: dict[int, dict[bytes, int]] = {}  # By watch of a parent: its roots by name.
@@ -72,6 +85,7 @@ class WrittenPaths:
     def reset(self, still: Iterable[EntryPath]) -> None:
         """A version contains all writes reported so far, except those to the paths in `still`."""
         self._since_version = set(still)
+        self.unseen.done()
 
     def poll(self) -> set[EntryPath] | None:
         """The paths written since the last call of this method or of since_version()."""
@@ -79,6 +93,7 @@ class WrittenPaths:
             found = self._read_events() if self._fd >= 0 else self._restart()
         except OSError:  # Too many watches or instances.
             self.close()
+            self._retry_at = time.monotonic() + RETRY_SECONDS
             found = EVERYWHERE
         if found is EVERYWHERE or self._since_version is EVERYWHERE:
             self._since_version = EVERYWHERE
@@ -88,6 +103,8 @@ class WrittenPaths:
 
     def _restart(self) -> set[EntryPath] | None:
         self.close()
+        if time.monotonic() < self._retry_at:
+            return EVERYWHERE
         self._fd = _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         for index, root in enumerate(self._roots):
             if not self._shadows:
@@ -225,20 +242,28 @@ def _checked(answer: int) -> int:
 
 # --- When a snapshot is due ---
 #
-# Law 1: inotify only triggers a scan. The next full comparison finds the writes that it misses (a
-#        full queue, a mapped file).
-# Law 2: a snapshot is due after REPLICATION_SETTLE without a write, or MAX_DELAY after the first
-#        write, but not during the pause after the last snapshot (PAUSE_FACTOR).
-# Law 3: our own switch of the files does not count as a write (`paused`).
-# Law 4: the first write after a look or a snapshot began is reported at once, even if no snapshot
-#        is due yet: from then on a crash loses something.
+# A snapshot is due after REPLICATION_SETTLE without a write, or MAX_DELAY after the first write,
+# but not during the pause after the last snapshot (PAUSE_FACTOR). The first write after a look or a
+# snapshot began is reported at once: from then on a crash loses something. Our own switch of the
+# files does not count as a write (`paused`).
+#
+# The silence of inotify proves nothing by itself. While a scheduler may run, LiveWatch.check()
+# looks for all other writes, and only then the policy hears Checked.
 
-POLL_MS = 1000  # How often a watcher checks whether it was closed.
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
 MAX_DELAY = 1.0  # Seconds from the first write to a snapshot, at the latest.
 PAUSE_FACTOR = 4  # The pause after a snapshot, as a multiple of its duration.
 MAX_PAUSE = 5.0  # Seconds. Limited, because small snapshots usually follow a large one.
-RECHECK_SECONDS = 1.0  # How often to check whether a root was replaced.
+CHECK_SECONDS = 0.5  # Between two checks while a scheduler may run.
+STANDBY_CHECK_SECONDS = 1.0
+CHECK_SHARE = 0.05  # Of one processor. Costly checks come more rarely, and the lag shows it.
+TICK_MS = 10  # The CPU time of a running process may be so old (open_files.py).
+
+
+@dataclass(frozen=True, slots=True)
+class CheckDeps:
+    may_run: Callable[[], bool]  # Whether a scheduler may run here.
+    unseen: UnseenPaths  # The store's: its next snapshot reads what a check has found.
 
 
 class SnapshotTrigger:
@@ -248,23 +273,26 @@ class SnapshotTrigger:
         self,
         roots: Sequence[Path],
         settle: Callable[[], float],
-        submit: Callable[[Changed], None],
+        submit: Callable[[Changed | Checked | Warned], None],
         warn: Callable[[str], None],
+        checks: CheckDeps | None = None,
     ) -> None:
+        """Without `checks` it never submits Checked."""
         self._roots = tuple(roots)
         self._settle = settle
         self._submit = submit
         self._warn = warn
+        self._checks = checks or CheckDeps(lambda: False, UnseenPaths())
         self._loop = asyncio.get_running_loop()
-        self._watchers: list[DirectoryWatcher] = []
-        self._watched: dict[Path, object] = {}
+        self._watch: LiveWatch | None = None
         self._paused = False
+        self._closed = False
         self._reported = False  # A write was reported since the last look or snapshot began.
         self._first_at: float | None = None  # The first write that no snapshot was asked for.
         self._last_at = 0.0
         self._not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self._last_warning = ""
+        self._problem = ""
 
     # --- Writes ---
 
@@ -278,7 +306,7 @@ class SnapshotTrigger:
 
     def touch(self) -> None:
         """Record a write, or a possible one."""
-        if self._paused:
+        if self._paused or self._closed:
             return
         self._last_at = self._loop.time()
         if self._first_at is None:
@@ -307,22 +335,53 @@ class SnapshotTrigger:
 
     # --- Watching ---
 
+    async def start(self) -> None:
+        """Watch the live files. Call it before the first look at them."""
+        old = self._watch
+        watch = await asyncio.to_thread(self._open_watch, old)
+        if self._closed:
+            watch.close()
+            return
+        self._watch = watch
+        self._show(watch.problem)
+
+    def _open_watch(self, old: "LiveWatch | None") -> "LiveWatch":
+        if old is not None:
+            old.wait_closed()  # Its watches count against the limit until then.
+        return LiveWatch(self._roots, self._checks.unseen, self._seen)
+
     async def run(self) -> None:
-        """Renew the watchers whenever one has failed or a root was replaced. Never returns."""
+        """Check the files again and again. Never returns."""
+        if self._watch is None and not self._paused:
+            await self.start()
+            self.touch()  # The files may have changed since the first look.
         while True:
-            failed = any(watcher.failed for watcher in self._watchers)
-            if not self._paused and (
-                failed or await asyncio.to_thread(self._identities) != self._watched
-            ):
-                await self._renew()
-                self.touch()
-            await asyncio.sleep(RECHECK_SECONDS)
+            cpu_seconds = await self.check()
+            pause = CHECK_SECONDS if self._checks.may_run() else STANDBY_CHECK_SECONDS
+            await asyncio.sleep(max(pause, cpu_seconds / CHECK_SHARE - cpu_seconds))
+
+    async def check(self) -> float:
+        """Report all writes up to now, then Checked. Returns what the next check may cost."""
+        watch, may_run = self._watch, self._checks.may_run()
+        if watch is None or self._paused or self._closed:
+            return 0.0
+        at = Millis(boottime_ms() - TICK_MS)
+        result = await asyncio.to_thread(watch.check, may_run=may_run)
+        if watch.is_closed:
+            return 0.0
+        self._show(watch.problem)
+        if result.is_written:
+            self.touch()
+        if result.is_complete:
+            self._submit(Checked(at))
+        return result.cpu_seconds
 
     @contextlib.asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
         """Ignore writes while we switch the live files; then watch the new ones."""
         self._paused = True
-        self._close_watchers()
+        if self._watch is not None:
+            self._watch.close()
         try:
             yield
         finally:
@@ -330,57 +389,144 @@ class SnapshotTrigger:
                 self._timer.cancel()
             self._timer = self._first_at = None
             self._reported = False
-            await self._renew()
+            await self.start()
             self._paused = False
+            if self._checks.may_run():  # The switch was refused, and we have missed its writes.
+                self.touch()
 
     def close(self) -> None:
-        self._paused = True
-        self._close_watchers()
+        self._closed = True
+        if self._watch is not None:
+            self._watch.close()
 
-    def _close_watchers(self) -> None:
-        for watcher in self._watchers:
-            watcher.close()
-        self._watchers = []
-
-    async def _renew(self) -> None:
-        self._close_watchers()
-        found, watchers, why = await asyncio.to_thread(self._open_watchers)
-        self._close_watchers()  # A concurrent renewal may have opened some.
-        self._watched, self._watchers = found, watchers
-        if why != self._last_warning:
-            self._last_warning = why
-            self._warn(why or "changes of STATE_FILE are seen at once again")
-
-    def _open_watchers(self) -> "tuple[dict[Path, object], list[DirectoryWatcher], str]":
-        found = self._identities()
-        trees = [root for root, inode in found.items() if inode is not None and root.is_dir()]
-        files = [root for root in self._roots if root not in trees and root.parent.is_dir()]
-        watchers: list[DirectoryWatcher] = []
-        try:
-            if trees:
-                watchers.append(DirectoryWatcher(trees, None, self._seen))
-            if files:
-                parents = sorted({root.parent for root in files})
-                watchers.append(DirectoryWatcher(parents, frozenset(files), self._seen))
-        except OSError as error:
-            return found, watchers, self._no_watches_warning(str(error))
-        return found, watchers, ""
-
-    @staticmethod
-    def _no_watches_warning(error: str) -> str:
-        return (
-            f"changes of STATE_FILE are not seen at once ({error}), only every"
-            " REPLICATION_INTERVAL; raise fs.inotify.max_user_watches"
-        )
-
-    def _identities(self) -> dict[Path, object]:
-        """Which directory each root is; a file is watched by its name in its parent."""
-        return {root: identity(root) for root in self._roots}
+    def _show(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            self._warn(problem or "changes of STATE_FILE are seen at once again")
+            self._submit(Warned("watches", (problem,) if problem else ()))
 
     def _seen(self) -> None:
         """Called in a watcher's thread."""
         with contextlib.suppress(RuntimeError):  # The loop is closed.
             self._loop.call_soon_threadsafe(self.touch)
+
+
+# --- All writes to the live files, from one switch to the next ---
+
+
+@dataclass(frozen=True, slots=True)
+class CheckResult:
+    is_written: bool
+    is_complete: bool  # No write before the check is left unreported.
+    cpu_seconds: float
+
+
+class LiveWatch:
+    """Watches the roots, or polls them if it cannot. Only close() does not block on the disk."""
+
+    def __init__(
+        self, roots: Sequence[Path], unseen: UnseenPaths, seen: Callable[[], None]
+    ) -> None:
+        """`seen` is called in another thread, after each write that inotify reports."""
+        self.is_closed = False
+        self._roots = roots
+        self._unseen = unseen
+        self._seen = seen
+        self._paths = LivePaths(roots)
+        self._silent = SilentFiles(self._paths, unseen)
+        self._watcher: DirectoryWatcher | None = None
+        self._poll: Poll | None = None
+        self._identities: list[object] = []
+        self._retry_at = 0.0
+        self._no_watches = self._check_error = ""
+        self._was_complete = False
+        is_watched = self._renew()
+        with contextlib.suppress(OSError):  # The next check reports it.
+            self._poll = None if is_watched else Poll(self._paths)
+
+    @property
+    def problem(self) -> str:
+        """A warning with its remedy, or ""."""
+        return self._check_error or self._no_watches
+
+    def close(self) -> None:
+        self.is_closed = True
+        if (watcher := self._watcher) is not None:
+            watcher.close()
+
+    def wait_closed(self) -> None:
+        self.close()
+        if (watcher := self._watcher) is not None:
+            watcher.join()
+
+    def check(self, *, may_run: bool) -> CheckResult:
+        """`may_run`: also look for the writes that cause no event."""
+        began = time.thread_time()
+        try:
+            is_written = may_run and bool(self._silent.changed())
+            if not self._was_complete:  # The first check costs much more than the next ones.
+                began = time.thread_time()
+            is_written |= self._check_watches()
+        except OSError as error:
+            self._silent.search_again()
+            where = printable(error.filename) if error.filename else "STATE_FILE"
+            self._check_error = (
+                f"{where} cannot be checked for changes ({error.strerror}), so the lag grows;"
+                " look at the kernel's log and the limit of open files"
+            )
+            return CheckResult(
+                is_written=True, is_complete=False, cpu_seconds=time.thread_time() - began
+            )
+        self._check_error, self._was_complete = "", may_run
+        return CheckResult(is_written, may_run, time.thread_time() - began)
+
+    def _check_watches(self) -> bool:
+        """Whether there may be writes for which `seen` was not called."""
+        if self._watcher is None:
+            is_written = self._check_by_poll()
+            return (time.monotonic() >= self._retry_at and self._renew()) or is_written
+        if self._watcher.drain() and self._identities == list(map(identity, self._roots)):
+            return False
+        if not self._renew():
+            self._check_by_poll()
+        return True
+
+    def _check_by_poll(self) -> bool:
+        if self._poll is None:
+            self._poll = Poll(self._paths)
+            return True
+        changed = self._poll.changed()
+        self._unseen.add(self._paths.entries(changed))
+        if changed:
+            self._silent.search_again()
+        return bool(changed)
+
+    def _renew(self) -> bool:
+        """Whether all directories are watched now."""
+        if (old := self._watcher) is not None:
+            old.close()
+            old.join()
+        self._watcher = None
+        self._identities = list(map(identity, self._roots))
+        try:
+            self._watcher = DirectoryWatcher(self._paths, self._silent, self._seen)
+        except OSError as error:
+            self._no_watches = _no_watches_warning(error)
+            self._retry_at = time.monotonic() + RETRY_SECONDS
+            return False
+        if self.is_closed:  # Meanwhile, by another thread.
+            self._watcher.close()
+        self._silent.search_again()
+        self._poll, self._no_watches = None, ""
+        return True
+
+
+def _no_watches_warning(error: OSError) -> str:
+    remedy = {
+        errno.ENOSPC: "no inotify watches are left; raise fs.inotify.max_user_watches",
+        errno.EMFILE: "raise fs.inotify.max_user_instances or the limit of open files",
+    }.get(error.errno or 0, error.strerror)
+    return f"changes of STATE_FILE are found only by scans, so the lag is longer: {remedy}"
 
 
 def identity(root: Path) -> object:
@@ -393,76 +539,123 @@ def identity(root: Path) -> object:
 
 
 class DirectoryWatcher:
-    """Watches some directories in a thread of its own."""
+    """Watches the roots, by their names and all below them, in a thread of its own."""
 
-    def __init__(
-        self,
-        paths: Sequence[Path],
-        only: frozenset[Path] | None,
-        seen: Callable[[], None],
-    ) -> None:
-        """Watch the files `only`, or with None the whole trees. Raises OSError: no watch left."""
-        self._only = only
+    def __init__(self, paths: LivePaths, silent: SilentFiles, seen: Callable[[], None]) -> None:
+        """Raises OSError: no watch is left."""
+        self._paths = paths
+        self._silent = silent
         self._seen = seen
-        self._stopped = threading.Event()
-        self.failed = False  # It may miss writes and must be renewed.
-        self._directories: dict[int, bytes] = {}
-        self._fd = _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
-        try:
-            for path in paths:
-                self._watch_all(os.fsencode(path))
-        except OSError:
-            os.close(self._fd)
-            raise
-        threading.Thread(target=self._watch, name="inotify", daemon=True).start()
+        self._stopped = False
+        self._failed = False  # It may miss writes and must be renewed.
+        self._directories: dict[int, bytes] = {}  # By watch.
+        self._locked: set[bytes] = set()  # Directories that we may not read, so far.
+        self._reading = threading.Lock()  # Held from reading an event until it is reported.
+        self._thread = threading.Thread(target=self._run, name="inotify", daemon=True)
+        with contextlib.ExitStack() as opened:
+            self._fd = _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+            opened.callback(os.close, self._fd)
+            self._stop_read, self._stop_write = os.pipe()
+            opened.callback(os.close, self._stop_read)
+            opened.callback(os.close, self._stop_write)
+            for root in paths.roots:
+                with contextlib.suppress(*NOT_THERE):
+                    self._watch(parent_of(root) or b"/")
+                self._watch_all(root)
+            self._thread.start()
+            opened.pop_all()
+        self._closing = [self._stop_write]  # Whoever pops it closes it.
 
     def close(self) -> None:
-        self._stopped.set()
+        """Any thread may call it, more than once."""
+        self._stopped = True
+        with contextlib.suppress(IndexError):
+            os.close(self._closing.pop())
+
+    def join(self) -> None:
+        self._thread.join()
+
+    def drain(self) -> bool:
+        """Report all queued events. False: some may be missing."""
+        with self._reading:
+            try:
+                if not self._stopped and self._was_written() and not self._stopped:
+                    self._seen()
+            except OSError:  # Too many watches. The renewal reports that.
+                self._failed = True
+                self._seen()
+            return not self._failed
+
+    def _run(self) -> None:
+        waiting = select.poll()
+        waiting.register(self._fd, select.POLLIN)
+        waiting.register(self._stop_read, select.POLLIN)
+        while waiting.poll() and not self._stopped:
+            time.sleep(GROUP_SECONDS)
+            self.drain()
+        with self._reading:
+            os.close(self._fd)
+            os.close(self._stop_read)
+
+    # --- Watches ---
+
+    def _watch(self, directory: bytes, flags: int = 0) -> None:
+        watch = _checked(_libc.inotify_add_watch(self._fd, directory, _MASK | flags))
+        self._directories[watch] = directory.rstrip(b"/")
 
     def _watch_all(self, top: bytes) -> None:
-        """Watch a directory; without `only`, all readable directories below it too."""
+        """Watch a directory and all directories below it that a version can hold."""
         waiting = [top]
         while waiting:
             path = waiting.pop()
+            if len(path) > MAX_PATH and self._paths.entry(path) is None:
+                continue
             try:
-                watch = _checked(_libc.inotify_add_watch(self._fd, path, _MASK))
-                self._directories[watch] = path
-                if self._only is None:
-                    waiting += [entry.path for entry in os.scandir(path) if _is_directory(entry)]
-            except (FileNotFoundError, NotADirectoryError, PermissionError):
+                self._watch(path, _NO_FOLLOW)
+                with os.scandir(path) as entries:
+                    waiting += [one.path for one in entries if one.is_dir(follow_symlinks=False)]
+            except PermissionError:
+                self._locked.add(path)
+            except (FileNotFoundError, NotADirectoryError):
                 continue
 
-    def _watch(self) -> None:
-        waiting = select.poll()
-        waiting.register(self._fd, select.POLLIN)
-        while not self._stopped.is_set():
-            if waiting.poll(POLL_MS):
-                time.sleep(GROUP_SECONDS)
-                if self._was_written() and not self._stopped.is_set():
-                    self._seen()
-        os.close(self._fd)
+    def _unwatch_all(self, top: bytes) -> None:
+        """A directory that was moved out of the state may still be written to."""
+        below = top + b"/"
+        for watch, path in list(self._directories.items()):
+            if path == top or path.startswith(below):
+                del self._directories[watch]
+                _libc.inotify_rm_watch(self._fd, watch)
+
+    # --- Events ---
 
     def _was_written(self) -> bool:
-        written = False
+        written, closed, directories = set[bytes](), set[bytes](), set[bytes]()
+        is_overflow = False
         for watch, mask, name in _events_of(self._fd):
-            directory = self._directories.get(watch)
-            if mask & _OVERFLOW:
-                written = self.failed = True
-            elif mask & _IGNORED:
+            is_overflow |= bool(mask & _OVERFLOW)
+            if mask & _IGNORED:
                 self._directories.pop(watch, None)
-            elif directory is not None:
-                path = b"%b/%b" % (directory, name)
-                written |= self._only is None or Path(os.fsdecode(path)) in self._only
-                if mask & _DIRECTORY and mask & (_CREATE | _MOVED_TO) and self._only is None:
-                    self._watch_new(path)
-        return written
+            if not name or watch not in self._directories:
+                continue
+            path = b"%b/%b" % (self._directories[watch], name)
+            if not self._paths.contains(path):
+                continue
+            (closed if mask & _CLOSE_WRITE else written).add(path)
+            if mask & _DIRECTORY:
+                directories |= self._follow(path, mask)
+        self._failed |= is_overflow
+        written.update(filter(self._silent.was_written_while_open, closed - written))
+        self._silent.were_reported(written, directories)
+        return bool(written) or is_overflow
 
-    def _watch_new(self, directory: bytes) -> None:
-        try:
-            self._watch_all(directory)
-        except OSError:  # Too many watches. The renewal logs that.
-            self.failed = True
-
-
-def _is_directory(entry: os.DirEntry[bytes]) -> bool:
-    return entry.is_dir(follow_symlinks=False)
+    def _follow(self, directory: bytes, mask: int) -> set[bytes]:
+        """Update the watches after an event of a directory. Returns the newly watched trees."""
+        if mask & _MOVED_FROM:  # After an exchange another directory has its name.
+            self._unwatch_all(directory)
+        new = {directory} if mask & (_CREATE | _MOVED_FROM | _MOVED_TO) else set()
+        if mask & _ATTRIB:
+            new, self._locked = self._locked, set()
+        for path in new:
+            self._watch_all(path)
+        return new

@@ -352,7 +352,7 @@ class Snapshot:
         """The paths for the next round."""
         written = self.parts.written.poll()
         again, self._collector.unproven = self._collector.unproven, set()
-        notified = frozenset((written or set()) | again)
+        notified = self.parts.written.unseen.mapped.union(written or (), again)
         if written is EVERYWHERE or self._linked:
             return PathsToCheck(notified=notified)
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
@@ -375,7 +375,8 @@ class Snapshot:
 
     def dirty(self, spots: PathsToCheck) -> bool:
         """As collect(), but the first difference is enough."""
-        found = self._found(spots)
+        unseen = self.parts.written.unseen.take()
+        found = self._found(replace(spots, notified=spots.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def adds(self) -> bool:
@@ -496,10 +497,10 @@ def _make_draft(
     draft = snapshot.draft
     held = parts.catalog.version(snapshot.held)
     written = parts.written.since_version()
-    notified = frozenset(written or ())
+    notified = parts.written.unseen.take().union(written or ())
     where = PathsToCheck(exact=exact, notified=notified)
     if written is not EVERYWHERE and not exact and held is not None and not is_small(held.entries):
-        where = PathsToCheck(tuple(sorted(written)), notified=notified)
+        where = PathsToCheck(tuple(sorted(notified)), notified=notified)
     changed = snapshot.settle(where)
     digest = draft.digest()
     same = held is not None and digest == held.line.version.digest and not draft.retimed
