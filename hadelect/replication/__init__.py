@@ -13,6 +13,7 @@ carries the decisions out.
       switch                    makes a version live
       shadow, blocks, catalog   keep versions: the second copy, older blocks, the index
       manifest                  entries and their digests
+      unseen_writes, open_files the writes that inotify does not report
       file_tree, file_watcher, disk    stat(), inotify, the system calls that write and their errors
 
 Terms:

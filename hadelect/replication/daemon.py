@@ -33,7 +33,7 @@ from hadelect.replication.driver import (
     SnapshotCommand,
     World,
 )
-from hadelect.replication.file_watcher import SnapshotTrigger
+from hadelect.replication.file_watcher import CheckDeps, SnapshotTrigger
 from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.metrics import Metrics
@@ -250,8 +250,9 @@ class Daemon:
             self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
+        checks = CheckDeps(lambda: self.local.controllee_may_run, self.store.unseen)
         self.trigger = SnapshotTrigger(
-            self.spec.roots, lambda: self.spec.settle, self.driver.submit, self._warn
+            self.spec.roots, lambda: self.spec.settle, self.driver.submit, self._warn, checks
         )
         self._build_file_work(process.crashed)
         self.note_file = NoteFile(self.config.state_dir, self._warn)
@@ -324,6 +325,7 @@ class Daemon:
         await self._port_server.start()
         await self._socket_server.start()
         await self.state_view.refreshed()
+        await self.trigger.start()
         world = World(
             self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
         )

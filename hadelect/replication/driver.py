@@ -26,6 +26,7 @@ from hadelect.core.replication.events import (
     Restored,
     Snapped,
     Tick,
+    Warned,
 )
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Line, Replica, continued
@@ -378,6 +379,7 @@ class FileWork:
         self._crashed = crashed
         self._running: dict[int, asyncio.Task[None]] = {}
         self._warnings: tuple[str, ...] = ()
+        self._not_copied: tuple[str, ...] = ()
 
     # --- Called by the driver ---
 
@@ -475,6 +477,7 @@ class FileWork:
             if not effect.full:  # Full snapshots are rare and need no pause.
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
+        self._show_not_copied(tools.store.not_copied)
         return Snapped(effect.id, line)
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
@@ -491,6 +494,7 @@ class FileWork:
         tools = self._tools
         async with tools.trigger.paused():
             aside = await tools.worker.do(lambda: tools.store.install(effect.line, effect.aside))
+        self._show_not_copied(())
         if aside is not None:
             tools.metrics.kept_aside()
         return Installed(effect.id, str(aside or ""))
@@ -515,6 +519,12 @@ class FileWork:
             self._tools.warn(
                 f"the copy of {path} was damaged and is repaired; check the kernel's log and disks"
             )
+
+    def _show_not_copied(self, texts: tuple[str, ...]) -> None:
+        """A failover would lose these entries, whatever the lag says."""
+        if texts != self._not_copied:
+            self._not_copied = texts
+            self._submit(Warned("files", texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
         """Warn once of each socket or device that is not replicated."""

@@ -54,6 +54,7 @@ from hadelect.replication.switch import (
     repair_version,
     restore_version,
 )
+from hadelect.replication.unseen_writes import UnseenPaths
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -281,6 +282,8 @@ class Store:
     held: Line | None  # The last version installed (standby) or taken (leader), if any.
     received: Line | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
+    not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
+    unseen: UnseenPaths  # Files that were written without an event; the next snapshot reads them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
 
@@ -299,6 +302,7 @@ class Store:
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
+        self.unseen = parts.written.unseen
         self._asides = AsideCopies(directory / "aside")
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         self._incoming: IncomingVersion | None = None
@@ -392,7 +396,7 @@ class Store:
         self._end_unfinished_work()
         with store_errors("STATE_FILE or its shadow"):
             taken = take_snapshot(self._parts, line_of, exact=exact, accept_empty=accept_empty)
-            self.warnings = taken.warnings
+            self.warnings, self.not_copied = taken.warnings, taken.not_copied
             self._after_new_version()
         return taken.line
 

@@ -1,11 +1,21 @@
-"""Writes to the live files are noticed in time."""
+"""Writes to the live files are noticed in time, and Checked comes only when all were."""
 
 import asyncio
+import contextlib
+import errno
 import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
-from hadelect.core.replication.events import Changed
-from hadelect.replication.file_watcher import SnapshotTrigger
+import pytest
+
+from hadelect.core.replication.events import Changed, Checked, Warned
+from hadelect.replication import disk, file_tree, file_watcher, unseen_writes
+from hadelect.replication.disk import LockedError
+from hadelect.replication.file_watcher import CheckDeps, SnapshotTrigger
+from tests.replication.machines import Member
 from tests.runtime.members import until
 
 
@@ -29,19 +39,206 @@ async def test_the_first_write_after_a_snapshot_began_is_told_at_once(tmp_path: 
     trigger.close()
 
 
-async def test_names_that_are_not_utf8(tmp_path: Path) -> None:
+class Leader:
+    """A store with its trigger. The test says when a check and a snapshot are made."""
+
+    def __init__(self, path: Path) -> None:
+        self.member = Member(path)
+        self.spool, self.shadow = self.member.spool, path / ".spool.hadelect"
+        self.may_run = True
+        self.told: list[Changed | Checked | Warned] = []
+        checks = CheckDeps(lambda: self.may_run, self.member.store.unseen)
+        roots = [self.member.queue, self.spool]
+        self.trigger = SnapshotTrigger(roots, lambda: 999, self.told.append, lambda _: None, checks)
+
+    async def has_changed(self) -> bool:
+        """Whether Changed has come before the next Checked. If so, a snapshot is taken."""
+        await self.trigger.check()
+        assert isinstance(self.told[-1], Checked)
+        changed = Changed(settled=False) in self.told
+        self.told[:] = [event for event in self.told if isinstance(event, Warned)]
+        if changed:
+            self.trigger.begin()
+            self.member.snap()
+        return changed
+
+    async def becomes_idle(self) -> None:
+        while await self.has_changed():
+            pass
+
+
+@pytest.fixture
+async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
+    """Its state counts as large, and no file as so recent that it is read anyway."""
+    monkeypatch.setattr(file_watcher, "FEW", 0)
+    monkeypatch.setattr(file_tree, "RECENT_NS", 0)
+    leader = Leader(tmp_path / "leader")
+    (leader.spool / "d").mkdir(parents=True)
+    (leader.spool / "d" / "db").write_bytes(b"0")
+    leader.member.queue.write_bytes(b"0")
+    leader.member.snap()
+    yield leader
+    leader.trigger.close()
+    leader.member.store.close()
+
+
+@contextlib.contextmanager
+def scheduler(path: Path) -> Iterator[Callable[[str], None]]:
+    """Another process, which has the file open as `fd` and runs each line that it is given."""
+    program = (
+        "import ctypes, mmap, os, sys\n"
+        "fd = os.open(sys.argv[1], os.O_RDWR)\n"
+        "for line in sys.stdin: exec(line); print(flush=True)"
+    )
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", program, path], text=True, **pipes) as process:
+
+        def run(line: str) -> None:
+            print(line, file=process.stdin, flush=True)
+            assert process.stdout.readline()
+
+        run("pass")
+        yield run
+
+
+def no_watches(_: int) -> int:
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+async def test_an_idle_state_is_checked_and_never_changed(leader: Leader) -> None:
+    """Neither the start counts as a write, nor our own reading, nor a file beside the state."""
+    await leader.trigger.start()
+    for _ in range(3):
+        leader.member.store.snapshot(leader.member.line_of(1), exact=True)
+        (leader.member.path / "spool.log").write_bytes(b"beside")
+        assert not await leader.has_changed()
+
+
+async def test_a_standby_hears_of_writes_and_of_no_check(leader: Leader) -> None:
+    leader.may_run = False
+    await leader.trigger.start()
+    leader.member.queue.write_bytes(b"1")
+    await leader.trigger.check()
+    assert leader.told == [Changed(settled=False)]
+
+
+async def test_names_that_are_not_utf8(leader: Leader) -> None:
     """Such a file is seen, and so is one in such a new directory."""
-    told: list[Changed] = []
-    trigger = SnapshotTrigger([tmp_path], lambda: 0.02, told.append, lambda _: None)
-    watching = asyncio.create_task(trigger.run())
-    await until(lambda: trigger._watchers != [])
-    directory = tmp_path / os.fsdecode(b"\xfe")
+    await leader.trigger.start()
+    directory = leader.spool / os.fsdecode(b"\xfe")
     directory.mkdir()
-    for path in (tmp_path / os.fsdecode(b"\xff"), directory / "job"):
-        await until(lambda: told and told[-1].settled)
-        trigger.begin()
-        before = len(told)
-        await until(lambda path=path, before=before: path.write_text("x") and len(told) > before)
-    assert not trigger._watchers[0].failed
-    watching.cancel()
-    trigger.close()
+    for path in (leader.spool / os.fsdecode(b"\xff"), directory / "job"):
+        await leader.becomes_idle()
+        path.write_text("x")
+        assert await leader.has_changed()
+
+
+async def test_watches_follow_directories(leader: Leader) -> None:
+    """Both of two exchanged ones are watched; one that has left the state is not."""
+    (leader.spool / "e").mkdir()
+    await leader.trigger.start()
+    fd = os.open(leader.spool, os.O_RDONLY)
+    disk.exchange(fd, b"d", b"e")
+    os.close(fd)
+    for name in "de":
+        await leader.becomes_idle()
+        (leader.spool / name / "job").write_text("x")
+        assert await leader.has_changed()
+    away = (leader.spool / "d").rename(leader.member.path / "away")
+    await leader.becomes_idle()
+    (away / "job").write_text("y")
+    assert not await leader.has_changed()
+
+
+@pytest.mark.parametrize("watches", [True, False])
+async def test_every_write_to_mapped_memory_is_copied(
+    leader: Leader, monkeypatch: pytest.MonkeyPatch, watches: bool
+) -> None:
+    """Only the first one changes the file's time. A mapping that is not written to is idle."""
+    if not watches:
+        monkeypatch.setattr(file_watcher, "_checked", no_watches)
+    await leader.trigger.start()
+    with scheduler(leader.spool / "d" / "db") as run:
+        run("memory = mmap.mmap(fd, 0); os.close(fd)")
+        for content in (b"1", b"2", b"3"):
+            await leader.becomes_idle()
+            run(f"memory[:] = {content}")
+            assert await leader.has_changed()
+            assert (leader.shadow / "d" / "db").read_bytes() == content
+        await leader.becomes_idle()
+        run("memory[:] = b'4'")
+    assert await leader.has_changed()
+    assert (leader.shadow / "d" / "db").read_bytes() == b"4"
+
+
+@pytest.mark.parametrize("then", ["pass", "os.close(fd)"])
+async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
+    await leader.trigger.start()
+    await leader.becomes_idle()
+    with scheduler(leader.spool / "d" / "db") as run:
+        run(f"memory = mmap.mmap(fd, 0); memory[:] = b'1'; memory.close(); {then}")
+        assert await leader.has_changed()
+        assert (leader.shadow / "d" / "db").read_bytes() == b"1"
+
+
+async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> None:
+    """As a lock file is. Its last write is from before the last few checks."""
+    await leader.trigger.start()
+    with scheduler(leader.member.queue):
+        for _ in range(3):
+            await leader.becomes_idle()
+    with scheduler(leader.member.queue):
+        assert not await leader.has_changed()
+    assert not await leader.has_changed()
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+async def test_a_write_through_a_hard_link_elsewhere_is_copied(
+    leader: Leader, is_new: bool
+) -> None:
+    """A new link is found by the sweep, which takes one check for each SWEEP entries."""
+    other = leader.member.path / "other name"
+    if not is_new:
+        for number in range(3 * unseen_writes.SWEEP):
+            (leader.spool / f"{number}").touch()
+        other.hardlink_to(leader.spool / "d" / "db")
+    await leader.trigger.start()
+    for _ in range(2):
+        await leader.becomes_idle()
+    if is_new:
+        other.hardlink_to(leader.spool / "d" / "db")
+    for content in (b"11", b"222"):
+        other.write_bytes(content)
+        assert await leader.has_changed()
+        assert (leader.shadow / "d" / "db").read_bytes() == content
+        await leader.becomes_idle()
+
+
+async def test_without_watches_it_polls_and_warns(
+    leader: Leader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The warning ends when there are watches again."""
+    monkeypatch.setattr(file_watcher, "RETRY_SECONDS", 0.0)
+    with monkeypatch.context() as patch:
+        patch.setattr(file_watcher, "_checked", no_watches)
+        await leader.trigger.start()
+        (warned,) = leader.told
+        assert "raise fs.inotify.max_user_watches" in warned.texts[0]
+        assert not await leader.has_changed()
+        (leader.spool / "d" / "db").write_bytes(b"11")
+        assert await leader.has_changed()
+        assert (leader.shadow / "d" / "db").read_bytes() == b"11"
+        assert not await leader.has_changed()
+    await leader.becomes_idle()
+    assert leader.told == [warned, Warned("watches", ())]
+
+
+async def test_writes_during_a_refused_switch_are_reported(leader: Leader) -> None:
+    await leader.trigger.start()
+    with contextlib.suppress(LockedError):
+        async with leader.trigger.paused():
+            leader.member.queue.write_bytes(b"1")
+            await leader.trigger.check()
+            assert not leader.told
+            raise LockedError
+    assert await leader.has_changed()
