@@ -28,6 +28,7 @@ from hadelect.core.replication.events import (
     Saved,
     Snapped,
     Tick,
+    Warned,
 )
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
@@ -373,6 +374,7 @@ class FileWork:
         self._crashed = crashed
         self._running: dict[int, asyncio.Task[None]] = {}
         self._warnings: tuple[str, ...] = ()
+        self._not_copied: tuple[str, ...] = ()
 
     # --- Called by the driver ---
 
@@ -493,6 +495,7 @@ class FileWork:
             if not effect.full:  # Full snapshots are rare and need no pause.
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
+        self._show_not_copied(tools.store.not_copied)
         return Snapped(effect.id, line, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
@@ -513,6 +516,7 @@ class FileWork:
 
         async with self._tools.trigger.paused():
             await self._tools.worker.do(install)
+        self._show_not_copied(())
         return Installed(effect.id, self._saved())
 
     async def _restore(self, effect: effects.Restore) -> Event:
@@ -543,6 +547,12 @@ class FileWork:
             self._tools.warn(
                 f"the copy of {path} was damaged and is repaired; check the kernel's log and disks"
             )
+
+    def _show_not_copied(self, texts: tuple[str, ...]) -> None:
+        """A failover would lose these entries, whatever the lag says."""
+        if texts != self._not_copied:
+            self._not_copied = texts
+            self._submit(Warned("files", texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
         """Warn once of each socket or device that is not replicated."""

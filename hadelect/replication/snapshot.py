@@ -359,7 +359,7 @@ class Snapshot:
         """The paths for the next round."""
         written = self.parts.written.poll()
         again, self._collector.unproven = self._collector.unproven, set()
-        notified = frozenset((written or set()) | again)
+        notified = self.parts.written.unseen.mapped.union(written or (), again)
         if written is EVERYWHERE or self._linked:
             return PathsToCheck(notified=notified)
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
@@ -382,7 +382,8 @@ class Snapshot:
 
     def dirty(self, spots: PathsToCheck) -> bool:
         """As collect(), but the first difference is enough."""
-        found = self._found(spots)
+        unseen = self.parts.written.unseen.take()
+        found = self._found(replace(spots, notified=spots.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def missing_root(self) -> str:
@@ -502,7 +503,7 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     draft = snapshot.draft
     held = parts.catalog.version(snapshot.held)
     written = parts.written.since_version()
-    notified = frozenset(written or ())
+    notified = parts.written.unseen.take().union(written or ())
     where = PathsToCheck(exact=order.exact, notified=notified)
     if (
         written is not EVERYWHERE
@@ -510,7 +511,7 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
         and held is not None
         and not is_small(held.entries)
     ):
-        where = PathsToCheck(tuple(sorted(written)), notified=notified)
+        where = PathsToCheck(tuple(sorted(notified)), notified=notified)
     changed = snapshot.settle(where)
     digest = draft.digest()
     same = held is not None and digest == held.line.version.digest and not draft.retimed

@@ -27,7 +27,7 @@ from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Line, Version, as_break, continues, newer
-from hadelect.replication import damage
+from hadelect.replication import damage, disk
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
 from hadelect.replication.disk import (
@@ -69,6 +69,7 @@ from hadelect.replication.switch import (
     restore_files,
     restore_version,
 )
+from hadelect.replication.unseen_writes import UnseenPaths
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -297,6 +298,8 @@ class Store:
     held: Line | None  # The last version installed (standby) or taken (leader), if any.
     received: Line | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
+    not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
+    unseen: UnseenPaths  # Files that were written without an event; the next snapshot reads them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
     # Why nothing may be written now, with path and remedy; "" = it may. The argument: whether the
@@ -322,6 +325,7 @@ class Store:
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = SavedCopies(directory / "aside", parts.roots)
         self._saver = Saver(parts, self._copies)
+        self.unseen = parts.written.unseen
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
@@ -459,7 +463,7 @@ class Store:
 
     def _take(self, order: Order) -> Line | None:
         taken = take_snapshot(self._parts, order)
-        self.warnings = taken.warnings
+        self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
         return taken.line
 
@@ -589,6 +593,9 @@ class Store:
             elif self.look(exact=save_live is not None).dirty:
                 held = self._parts.catalog.need(line.version)
                 repair_version(self._parts, held)
+            else:  # Our scheduler may have written these files, and never synced them.
+                for root in self._parts.roots:
+                    disk.sync_all(root.parent)
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
