@@ -11,6 +11,9 @@ carries the decisions out.
     version_store, store_parts  turns files into versions and back, with the help of:
       snapshot, incoming        make a version from the live files, or from a peer
       switch                    makes a version live
+      read_only_store           serves versions to peers
+      saver, saved_copies       save what is replaced; the copies as plain files
+      damage, provenance_file   signs of an accident; who wrote the live files, and where
       shadow, blocks, catalog   keep versions: the second copy, older blocks, the index
       manifest                  entries and their digests
       file_tree, file_watcher, disk    stat(), inotify, the system calls that write and their errors
