@@ -11,7 +11,7 @@ from hadelect.replication.catalog import DEAD, Draft, VersionRow
 from hadelect.replication.disk import GoneError
 from hadelect.replication.file_tree import Root
 from hadelect.replication.manifest import Kind
-from hadelect.replication.saved_copies import blocks_of_row
+from hadelect.replication.saved_copies import write_file
 from hadelect.replication.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 # --- Changes that a scheduler does not make ---
@@ -113,7 +113,7 @@ def refill_emptied(parts: StoreParts) -> None:
         size = 0
         try:
             with contextlib.suppress(GoneError):
-                blocks_of_row(parts.reader, number, row)(fd)
+                write_file(parts.reader, number, row, fd)
                 size = row.size
         finally:
             try:

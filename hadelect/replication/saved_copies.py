@@ -12,19 +12,29 @@ import contextlib
 import errno
 import json
 import os
-import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.replication import disk
-from hadelect.replication.blocks import Reader
-from hadelect.replication.catalog import Row, VersionRow, change_of
+from hadelect.replication.blocks import OpenFile, Reader
+from hadelect.replication.catalog import Row, Rows, VersionRow, change_of
 from hadelect.replication.disk import NewerError, NoRoomToSaveError, StoreError, check_format
-from hadelect.replication.file_tree import Root, Tree, kind_of
-from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, blocks_of
+from hadelect.replication.file_tree import Root, Tree, kind_of, mode_of
+from hadelect.replication.manifest import (
+    BLOCK,
+    DIGEST,
+    RUN,
+    ZERO_DIGEST,
+    BlockRef,
+    EntryChange,
+    Kind,
+    digests_of,
+    length_of,
+)
 
 WHY = "why.json"
 FORMAT = 1  # Of why.json. Readers ignore unknown keys; a file without `format` has format 1.
@@ -55,16 +65,16 @@ Fill = Callable[[int], None]  # Writes a file's content to the open descriptor.
 @dataclass(frozen=True, slots=True)
 class Source:
     name: str
-    size: int  # Bytes that the copy takes, at most.
+    size: int  # About the bytes that the copy takes.
     entries: Iterable[tuple[EntryChange, Fill]]  # Each directory before its content.
     digest: str = ""
 
 
-def live_files(roots: list[Root], name: str, digest: str = "") -> Source:
+def live_files(roots: list[Root], name: str) -> Source:
     """Raises OSError."""
     size = sum(found.st_blocks * 512 for root in roots for _, found in root.live.walk())
     entries = (one for index, root in enumerate(roots) for one in _entries_of(index, root.live))
-    return Source(name, size, entries, digest)
+    return Source(name, size, entries)
 
 
 def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
@@ -73,44 +83,99 @@ def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
         if kind is None:
             continue
         place = tree.place(path)
-        target = os.readlink(place.name, dir_fd=place.directory) if kind is Kind.SYMLINK else b""
-        mode, owner = stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid)
+        target, mode = b"", 0
+        if kind is Kind.SYMLINK:
+            target = os.readlink(place.name, dir_fd=place.directory)
+        else:
+            mode = mode_of(found, f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}")
+        owner = found.st_uid, found.st_gid
         entry = EntryChange(root, path, kind, mode, *owner, 0, found.st_mtime_ns, target)
-        yield entry, _copy_of(tree, path)
+        yield entry, partial(_copy_file, tree, path)
 
 
-def _copy_of(tree: Tree, path: bytes) -> Fill:
-    def fill(into: int) -> None:
-        with tree.naming(path):
-            source = tree.open(path, disk.READ)
+def _copy_file(tree: Tree, path: bytes, into: int) -> None:
+    with tree.naming(path):
+        source = tree.open(path, disk.READ)
+    try:
+        if disk.clone(source, into, 0, 0):
+            return
+        size = os.fstat(source).st_size
+        for at, length in _pieces_with_data(source, size):
+            if data := os.pread(source, length, at):
+                disk.fill(into, data, at)
+        disk.truncate(into, size)  # It may end with a hole.
+    finally:
+        os.close(source)
+
+
+def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
+    """Offset and length of pieces of at most 1 MiB. Holes are left out."""
+    end = 0
+    while end < size:
         try:
-            if not disk.clone(source, into, 0, 0):
-                _write(into, iter(lambda: os.read(source, RUN * BLOCK), b""))
-        finally:
-            os.close(source)
-
-    return fill
+            start = os.lseek(fd, end, os.SEEK_DATA)
+            end = min(size, os.lseek(fd, start, os.SEEK_HOLE))
+        except OSError as error:
+            if error.errno != errno.ENXIO:  # Only a hole follows.
+                raise
+            return
+        yield from ((at, min(RUN * BLOCK, end - at)) for at in range(start, end, RUN * BLOCK))
 
 
 def kept_version(reader: Reader, version: VersionRow) -> Source:
-    """Reading it raises GoneError if this disk has lost a part of it."""
-    rows = reader.rows.of(version.id)
-    entries = ((change_of(row), blocks_of_row(reader, version.id, row)) for row in rows)
-    return Source(str(version.line.version), version.size, entries, version.line.version.digest)
+    """Each block is verified. Reading it raises GoneError if this disk has lost one."""
+    rows, number = reader.rows, version.id
+    size = sum(_room_for(rows, number, row) for row in rows.of(number))
+    entries = (
+        (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
+    )
+    return Source(str(version.line.version), size, entries, version.line.version.digest)
 
 
-def blocks_of_row(reader: Reader, number: int, row: Row) -> Fill:
-    count = blocks_of(row.size)
-    refs = (BlockRef(row.root, row.path, at, min(RUN, count - at)) for at in range(0, count, RUN))
-    return lambda into: _write(into, (reader.read(number, ref) for ref in refs))
+def _room_for(rows: Rows, number: int, row: Row) -> int:
+    if row.size <= RUN * BLOCK:
+        return row.size
+    return sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
 
 
-def _write(fd: int, pieces: Iterable[bytes]) -> None:
-    at = 0
-    for piece in pieces:
-        disk.fill(fd, piece, at)
-        at += len(piece)
-    disk.truncate(fd, at)  # It may end with a hole.
+def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
+    """The blocks of a file, 1 MiB at a time, with their digests. Holes are left out."""
+    for start, digests in rows.digests(row.file, number):
+        for at in range(0, len(digests), RUN * DIGEST):
+            wanted = digests[at : at + RUN * DIGEST]
+            count = len(wanted) // DIGEST
+            if wanted != ZERO_DIGEST * count:
+                yield BlockRef(row.root, row.path, start + at // DIGEST, count), wanted
+
+
+def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
+    """Give an empty file the content of this row of a version. Raises GoneError, OSError.
+
+    It shares blocks with the live file where that has them and the file system can.
+    """
+    for ref, wanted in _runs_with_data(reader.rows, number, row):
+        data, is_there = reader.read_and_clone(ref, row.size, into)
+        if digests_of(data) != wanted:
+            data, is_there = reader.read(number, ref), False
+        if not is_there:
+            disk.fill(into, data, ref.index * BLOCK)
+    disk.truncate(into, row.size)  # It may end with a hole.
+
+
+def _has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
+    found = tree.stat(row.path)
+    if found is None or kind_of(found) != row.kind:
+        return False
+    if row.kind == Kind.SYMLINK:
+        place = tree.place(row.path)
+        return os.readlink(place.name, dir_fd=place.directory) == row.target
+    if row.kind == Kind.DIRECTORY:
+        return True
+    with contextlib.closing(OpenFile()) as file:
+        return found.st_size == row.size and all(
+            digests_of(file.read(tree, row.path, ref.index * BLOCK, ref.count * BLOCK)) == wanted
+            for ref, wanted in _runs_with_data(rows, number, row)
+        )
 
 
 # --- The directory of saved copies ---
@@ -152,6 +217,20 @@ class SavedCopies:
             for tree in trees:
                 tree.forget()
             os.close(fd)
+
+    def holds(self, copy: SavedCopy, rows: Rows, number: int) -> bool:
+        """Whether the copy has just the names and contents of that version. It is read whole.
+
+        Its why.json is no proof: an administrator may have moved a file out of it.
+        """
+        try:
+            with self.trees_of(copy.path) as trees:
+                entries = sum(1 for tree in trees for _ in tree.walk())
+                return entries == sum(1 for _ in rows.of(number)) and all(
+                    _has_entry(trees[row.root], rows, number, row) for row in rows.of(number)
+                )
+        except OSError:
+            return False
 
     def save(self, source: Source, how: Save) -> SavedCopy:
         """Raises NoRoomToSaveError, GoneError, OSError; then nothing is left of the attempt."""
@@ -209,8 +288,10 @@ class SavedCopies:
         disk.sync(self._fd)
         self._remove_partial()
 
-    def forget_old_leftovers(self) -> None:
+    def forget_old_leftovers(self, latest: list[SavedCopy]) -> None:
+        """Those in `latest` count as the newest, whatever the clock said when they were made."""
         leftovers = [copy for copy in self.all() if copy.concern is Concern.LEFTOVER]
+        leftovers.sort(key=lambda copy: copy in latest)
         for copy in leftovers[:-LEFTOVERS_KEPT]:
             self.forget(copy.name)
 

@@ -2,13 +2,13 @@
 
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
 from hadelect.replication import damage
 from hadelect.replication.catalog import NOTHING, VersionRow
-from hadelect.replication.disk import GoneError, NoRoomToSaveError
+from hadelect.replication.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.manifest import Kind
 from hadelect.replication.saved_copies import (
     SavedCopies,
@@ -46,60 +46,55 @@ class Saver:
             yield
         except Exception:
             if catalog.get("switching") is None and (catalog.live, catalog.live_number) == before:
-                for copy in self._made:
-                    self._copies.forget(copy.name)
+                self._forget_made()
             raise
         if self._made:
             with contextlib.suppress(OSError):  # The next one tries again.
-                self._copies.forget_old_leftovers()
+                self._copies.forget_old_leftovers(self.saved)
 
-    def version(self, version: VersionRow, how: Save, *, is_live: bool = False) -> bool:
-        """Whether it is saved: of a version that this disk has lost, only peers have a copy.
+    def _forget_made(self) -> None:
+        for copy in self._made:
+            with contextlib.suppress(OSError, StoreError):  # The first error says more.
+                self._copies.forget(copy.name)
+        self._made, self.saved = [], []
 
-        `is_live`: the live files equal it, and may share their blocks with the copy.
-        """
-        how, name = self._judged(how), version.line.version
-        for copy in self._copies.all():
-            if copy.digest == name.digest and RANK.index(copy.concern) >= RANK.index(how.concern):
-                self.saved += [copy] if copy not in self.saved else []
-                return True
-        if not version.size:
+    def version(self, version: VersionRow, how: Save) -> bool:
+        """Whether it is saved: of a version that this disk has lost, only peers have a copy."""
+        how, digest = self._judged(how), version.line.version.digest
+        if not version.size or any(copy.digest == digest for copy in self.saved):
+            return True
+        alike = [copy for copy in self._copies.all() if copy.digest == digest]
+        if self._is_among(alike, version.id, how):
             return True
         self._parts.reader.forget()
-        source = kept_version(self._parts.reader, version)
-        if is_live:
-            source = live_files(self._parts.roots, str(name), name.digest)
         try:
-            return self._save(source, how)
+            return self._save(lambda: kept_version(self._parts.reader, version), how)
         except GoneError:
             return False
 
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
-        """Save the live files, unless these versions have everything that is in them."""
-        if not self._have_more_than(others):
-            return
-        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        """Save the live files, unless these versions or a saved copy have all that is in them."""
+        how, catalog = self._judged(how), self._parts.catalog
+        held = catalog.version(catalog.live_number)
         name = f"{held.line.version}-files" if held else "none"
-        self._save(live_files(self._parts.roots, name), self._judged(how))
-
-    def _have_more_than(self, numbers: tuple[int, ...]) -> bool:
-        """Directories do not count, nor empty files before the first copy: packages make those."""
-        catalog = self._parts.catalog
+        alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = Snapshot(self._parts)
             snapshot.collect(PathsToCheck(exact=True))
-            rows, draft = snapshot.draft.rows, snapshot.draft.number
-            more = any(
-                not any(
-                    (theirs := rows.at(number, row.root, row.path)) and theirs.digest == row.digest
-                    for number in numbers
-                    if number != NOTHING
-                )
-                for row in rows.of(draft)
-                if row.size or row.kind == Kind.SYMLINK or (row.kind == Kind.FILE and snapshot.held)
-            )
+            draft = snapshot.draft.number
+            is_safe = not _has_more_than(snapshot, others) or self._is_among(alike, draft, how)
             catalog.erase(draft)
-        return more
+        if not is_safe:
+            self._save(lambda: live_files(self._parts.roots, name), how)
+
+    def _is_among(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
+        """Whether one of them holds that version, with no lower concern. It counts as saved."""
+        for copy in copies:
+            is_enough = RANK.index(copy.concern) >= RANK.index(how.concern)
+            if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
+                self.saved.insert(0, copy)
+                return True
+        return False
 
     def _judged(self, how: Save) -> Save:
         if how.parted_ms is None:
@@ -108,13 +103,32 @@ class Saver:
         is_long = damage.last_written(self._parts.roots) - parted_at > LEFTOVER_MS / 1000
         return replace(how, concern=Concern.ALARM) if is_long else how
 
-    def _save(self, source: Source, how: Save) -> bool:
+    def _save(self, source: Callable[[], Source], how: Save) -> bool:
+        """A file that we may not read is like a lack of room: only an operator gives it up."""
         try:
-            copy = self._copies.save(source, how)
-        except NoRoomToSaveError:
+            copy = self._copies.save(source(), how)
+        except (NoRoomToSaveError, PermissionError) as error:
             if self._waived:
                 return False
-            raise
+            if isinstance(error, NoRoomToSaveError):
+                raise
+            raise NoRoomToSaveError(
+                f"no copy can be saved: {store_error('STATE_FILE', error)}"
+            ) from error
         self._made.append(copy)
         self.saved.insert(0, copy)
         return True
+
+
+def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
+    """Directories do not count, nor empty files before the first copy: packages make those."""
+    rows = snapshot.draft.rows
+    return any(
+        not any(
+            (theirs := rows.at(number, row.root, row.path)) and theirs.digest == row.digest
+            for number in numbers
+            if number != NOTHING
+        )
+        for row in rows.of(snapshot.draft.number)
+        if row.size or row.kind == Kind.SYMLINK or (row.kind == Kind.FILE and snapshot.held)
+    )

@@ -500,8 +500,7 @@ class Store:
         held, new = catalog.version(catalog.live_number), catalog.need(line.version)
         held_stays = continues(line, self.held)
         if held is not None and save_held is not None:
-            is_live = save_live is None and not self.look().dirty
-            held_stays = self._saver.version(held, save_held, is_live=is_live)
+            held_stays = self._saver.version(held, save_held)
         if save_live is not None:
             stay = (new.id, catalog.live_number if held_stays else NOTHING)
             self._saver.live(save_live, others=stay)
@@ -559,7 +558,7 @@ class Store:
         """The held version, and the live files if they have more."""
         catalog, dirty = self._parts.catalog, self.look(exact=True).dirty
         held = catalog.version(catalog.live_number)
-        is_saved = held is not None and self._saver.version(held, how, is_live=not dirty)
+        is_saved = held is not None and self._saver.version(held, how)
         if dirty:
             self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
 
