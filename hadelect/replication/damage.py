@@ -3,13 +3,13 @@
 import contextlib
 import os
 import stat
-import time
+from collections.abc import Iterator
 
 from hadelect.core.versions import BreakCause
 from hadelect.replication import disk
-from hadelect.replication.catalog import DEAD, Draft, VersionRow
+from hadelect.replication.catalog import Draft, Row, VersionRow
 from hadelect.replication.disk import GoneError
-from hadelect.replication.file_tree import Root
+from hadelect.replication.file_tree import Root, Tree, joined
 from hadelect.replication.manifest import Kind
 from hadelect.replication.saved_copies import write_file
 from hadelect.replication.store_parts import MIN_KEPT_SECONDS, StoreParts
@@ -34,11 +34,13 @@ def suspect(parts: StoreParts, draft: Draft) -> tuple[BreakCause, VersionRow] | 
 
 def _recent_versions(parts: StoreParts) -> list[VersionRow]:
     """The held one first, then those that were held in the last seconds: `rm -rf` takes a while."""
-    held, since = parts.catalog.live_number, time.time() - MIN_KEPT_SECONDS
+    held = parts.catalog.live_number
     recent: list[VersionRow] = []
     for version in parts.catalog.versions():
+        # Counted from the held one, not from now: a snapshot may fail for long for lack of room.
         if recent and (
-            recent[-1].taken_at < since or version.line.last_break != recent[0].line.last_break
+            recent[-1].taken_at < recent[0].taken_at - MIN_KEPT_SECONDS
+            or version.line.last_break != recent[0].line.last_break
         ):
             break
         recent += [version] if version.id <= held else []
@@ -61,17 +63,21 @@ def _has_vanished(parts: StoreParts, draft: Draft, before: VersionRow) -> bool:
 def _is_rolled_back(parts: StoreParts, draft: Draft) -> bool:
     """A file has other content and an older time, which is not the time of its last change.
 
-    So `rsync -a`, `cp -a` and `tar x` leave it. A write after the clock was set back does not.
+    So `rsync -a`, `cp -a` and `tar x` leave it. A write after the clock was set back does not. If
+    the scheduler then renames that file, the time before lies after the change.
     """
     older = draft.db.execute(
-        "SELECT new.root, new.path FROM entries old JOIN entries new "
+        "SELECT new.root, new.path, old.mtime_ns FROM entries new CROSS JOIN entries old "
         "ON new.root = old.root AND new.path = old.path "
-        f"WHERE old.died = ?1 AND old.{DEAD} AND new.born = ?1 AND new.kind = ?2 AND old.kind = ?2 "
-        "AND new.digest != old.digest AND new.mtime_ns < old.mtime_ns",
-        (draft.number, Kind.FILE),
+        "WHERE new.born = ?1 AND old.born <= ?2 AND old.died > ?2 AND new.kind = ?3 "
+        "AND old.kind = ?3 AND new.digest != old.digest AND new.mtime_ns < old.mtime_ns",
+        (draft.number, parts.catalog.live_number, Kind.FILE),
     )
-    found = (parts.roots[root].live.stat(path) for root, path in older.fetchall())
-    return any(one and one.st_ctime_ns - one.st_mtime_ns > SECOND_NS for one in found)
+    for root, path, before_ns in older.fetchall():
+        found = parts.roots[root].live.stat(path)
+        if found and found.st_ctime_ns >= max(before_ns, found.st_mtime_ns + SECOND_NS):
+            return True
+    return False
 
 
 # --- When the live files were changed, on this machine's wall clock ---
@@ -79,17 +85,34 @@ def _is_rolled_back(parts: StoreParts, draft: Draft) -> bool:
 
 def last_changed(roots: list[Root]) -> float:
     """By anybody, in any way; a deletion changes its directory. Raises OSError."""
-    return max((found.st_ctime for root in roots for _, found in root.live.walk()), default=0.0)
+    return max((found.st_ctime for root in roots for found in _visible(root.live)), default=0.0)
 
 
 def last_written(roots: list[Root]) -> float:
     """The content of a file; an installation does not count. Raises OSError."""
-    every = (found for root in roots for _, found in root.live.walk())
+    every = (found for root in roots for found in _visible(root.live))
     files = (found for found in every if stat.S_ISREG(found.st_mode))
     return max((min(found.st_mtime, found.st_ctime) for found in files), default=0.0)
 
 
+def _visible(tree: Tree) -> Iterator[os.stat_result]:
+    """All entries, but for those in a directory that we may not enter."""
+    tree.forget()
+    waiting = [b""]
+    while waiting:
+        path = waiting.pop()
+        with contextlib.suppress(PermissionError):
+            if found := tree.stat(path):
+                yield found
+            if found and stat.S_ISDIR(found.st_mode):
+                waiting += [joined(path, name) for name in tree.names(path)]
+
+
 # --- After a power cut ---
+
+# A file has this mode bit until its content is whole and on disk. Otherwise a daemon that is killed
+# meanwhile would leave half a file, and the next one would take that for the scheduler's.
+UNFINISHED = stat.S_ISVTX
 
 
 def refill_emptied(parts: StoreParts) -> None:
@@ -98,27 +121,61 @@ def refill_emptied(parts: StoreParts) -> None:
     ext4 and XFS keep the name of a file that was not synced, and lose its content. The caller holds
     the lock. Raises OSError.
     """
-    number = parts.catalog.live_number
     parts.reader.forget()
-    for row in parts.reader.rows.of(number):
+    filled = []
+    for row in parts.reader.rows.of(parts.catalog.live_number):
         tree = parts.roots[row.root].live
-        found = tree.stat(row.path) if row.size else None
-        if found is None or found.st_size or not stat.S_ISREG(found.st_mode):
-            continue
-        place = tree.place(row.path)
-        if not disk.may(place.directory, place.name, os.W_OK):
-            disk.unlock(place.directory, place.name, stat.S_IWUSR)
-        with tree.naming(row.path):
-            fd = tree.open(row.path, disk.WRITE)
-        size = 0
-        try:
-            with contextlib.suppress(GoneError):
-                write_file(parts.reader, number, row, fd)
-                size = row.size
-        finally:
-            try:
-                disk.truncate(fd, size)  # All of it, or nothing as before.
-                disk.set_mode(fd, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
-                disk.set_time(fd, row.mtime_ns)
-            finally:
-                os.close(fd)
+        with contextlib.suppress(PermissionError), tree.naming(row.path):
+            if found := _emptied(tree, row):
+                _refill(parts, row, found)
+                filled.append((row, found))
+    if filled:
+        _sync(parts.roots)
+        for row, found in filled:
+            _finish(parts.roots[row.root].live, row, found)
+        _sync(parts.roots)
+
+
+def _emptied(tree: Tree, row: Row) -> os.stat_result | None:
+    found = tree.stat(row.path) if row.size else None
+    if found is None or not stat.S_ISREG(found.st_mode):
+        return None
+    return found if not found.st_size or _is_unfinished(row, found) else None
+
+
+def _is_unfinished(row: Row, found: os.stat_result) -> bool:
+    return bool(found.st_mode & ~row.mode & UNFINISHED)
+
+
+def _refill(parts: StoreParts, row: Row, found: os.stat_result) -> None:
+    """All of the content, or none."""
+    tree = parts.roots[row.root].live
+    place = tree.place(row.path)
+    disk.unlock(place.directory, place.name, UNFINISHED | stat.S_IRUSR | stat.S_IWUSR)
+    fd = tree.open(row.path, disk.WRITE)
+    try:
+        disk.truncate(fd, 0)
+        write_file(parts.reader, parts.catalog.live_number, row, fd)
+    except (GoneError, OSError) as error:
+        disk.truncate(fd, 0)
+        if isinstance(error, OSError):
+            _finish(tree, row, found)
+            raise
+    finally:
+        os.close(fd)
+
+
+def _finish(tree: Tree, row: Row, found: os.stat_result) -> None:
+    mode = row.mode if _is_unfinished(row, found) else stat.S_IMODE(found.st_mode)
+    fd = tree.open(row.path, disk.READ)
+    try:
+        with contextlib.suppress(PermissionError):  # It is another user's.
+            disk.set_time(fd, row.mtime_ns)
+            disk.set_mode(fd, mode, found.st_uid, found.st_gid)
+    finally:
+        os.close(fd)
+
+
+def _sync(roots: list[Root]) -> None:
+    for root in roots:
+        disk.sync_all(root.parent)

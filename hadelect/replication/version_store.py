@@ -28,7 +28,7 @@ from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Line, Version, as_break, continues, newer
 from hadelect.replication import damage
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.catalog import NOTHING, Catalog, Draft, change_of
+from hadelect.replication.catalog import NOTHING, Catalog, Draft, VersionRow, change_of
 from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
@@ -190,6 +190,8 @@ class ExpectedFiles:
 
 CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
 LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
+SAME_ACCIDENT_SECONDS = 3600.0
+MOST_ALARMS = 6  # With so many, one more accident of the same kind is not saved.
 
 
 class Store:
@@ -372,21 +374,26 @@ class Store:
             return as_break(line, gap if gap is BreakCause.ADOPTED else None)
         replaced = [held]
         found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
-        if found is not None and not self._has_alarmed(found[0]):
-            gap, replaced = found[0], [held, found[1]]
+        if found is not None and not self._has_alarmed(found[0], held):
+            gap, replaced = found[0], [found[1], held]
         if gap is not None:
             for version in replaced:
                 self._saver.version(version, before_break(gap))
         return as_break(line, gap)
 
-    def _has_alarmed(self, cause: BreakCause) -> bool:
-        """A scheduler whose habits look like an accident must not fill the disk with copies."""
-        last = self.held.last_break if self.held else None
-        return (
-            last is not None
-            and last.cause is cause
-            and any(it.alarms for it in self.saved_copies())
-        )
+    def _has_alarmed(self, cause: BreakCause, held: VersionRow) -> bool:
+        """Whether the last break had this cause, and its copies are enough.
+
+        One `rm -rf` may take many snapshots. And a scheduler whose habits look like an accident
+        must not fill the disk. A copy that is younger than `held` is of an attempt that failed.
+        """
+        last = held.line.last_break
+        if last is None or last.cause is not cause:
+            return False
+        times = [it.taken_at for it in self.saved_copies() if it.alarms]
+        times = [at for at in times if at <= held.taken_at]
+        is_same = any(time.time() - at < SAME_ACCIDENT_SECONDS for at in times)
+        return is_same or len(times) >= MOST_ALARMS
 
     def mark(self, line_of: LineOf) -> Line:
         """Make a new version with the held content (the first of a term); costs one commit.
