@@ -56,6 +56,10 @@ class SavedCopy:
     def alarms(self) -> bool:
         return self.concern is Concern.ALARM
 
+    def is_named(self, name: str) -> bool:
+        """By its name or its path."""
+        return name.rstrip("/") in {self.name, str(self.path)}
+
 
 # --- What is copied ---
 
@@ -201,7 +205,7 @@ class SavedCopies:
     def named(self, name: str) -> SavedCopy:
         """By its name or its path. Raises StoreError."""
         for copy in self.all():
-            if name.rstrip("/") in {copy.name, str(copy.path)}:
+            if copy.is_named(name):
                 return copy
         shown = disk.printable(name[:200])
         raise StoreError(f"there is no saved copy {shown} here: see `hadelect state list`")

@@ -51,9 +51,8 @@ class StateSources:
     downloads: Downloads
     replica: Callable[[], Replica]
     peers: Callable[[], Sequence[PeerView]]
-    alarm: Callable[
-        [tuple[str, ...]], None
-    ]  # Takes all warnings about the store, when they change.
+    # Takes all warnings about the store, when they change.
+    alarm: Callable[[tuple[str, ...]], None]
 
 
 class StateView:
@@ -284,7 +283,7 @@ class StateService(StateServicer):
         if not request.reason.strip():
             return pb.OrderReply(ok=False, text="say --reason why")
         try:
-            source = await self._source(request.version)
+            source = await self._worker.do(lambda: self._store.source_named(request.version))
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         return await self._restore(source, reason(request.reason, request.operator))
@@ -336,17 +335,6 @@ class StateService(StateServicer):
         self._log(f"the saved copy {printable(request.aside)} is deleted: {because}")
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
-
-    async def _source(self, said: str) -> Version | str:
-        """A kept version, else a saved copy. Raises StoreError."""
-        try:
-            return await self._version(said)
-        except StoreError as no_version:
-            try:
-                return (await self._worker.do(lambda: self._store.saved_copy(said))).name
-            except StoreError:
-                saved = ", ".join(copy.name for copy in self._view.asides) or "none"
-                raise StoreError(f"{no_version}; saved copies: {saved}") from None
 
     async def _version(self, said: str) -> Version:
         """Raises StoreError."""

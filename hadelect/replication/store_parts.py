@@ -46,9 +46,9 @@ def chosen(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
     So an operator can try one after the other.
     """
     restores = [one.id for one in versions if _is_restore(one) and abs(now - one.taken_at) < LONG]
-    first = min(restores, default=0)
-    later = [(one.id, one.taken_at) for one in versions if one.id >= first]
-    return retained(later, keep, now) | {one.id for one in versions if one.id <= first}
+    last = max(restores, default=0)
+    later = [(one.id, one.taken_at) for one in versions if one.id >= last]
+    return retained(later, keep, now) | {one.id for one in versions if one.id <= last}
 
 
 def _is_restore(version: VersionRow) -> bool:

@@ -17,11 +17,12 @@ from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
+    StoreError,
 )
 from hadelect.replication.file_tree import Root, Tree, signature
 from hadelect.replication.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
 from hadelect.replication.shadow import Fill, Shadow
-from hadelect.replication.snapshot import LineOf, PathsToCheck, Snapshot, has_content
+from hadelect.replication.snapshot import LineOf, PathsToCheck, Snapshot
 from hadelect.replication.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
@@ -202,12 +203,15 @@ def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line
 
 def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line:
     """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
-    if not any(has_content(tree) for tree in trees):
+    found = (one for tree in trees for _, one in tree.walk())
+    if all(stat.S_ISDIR(one.st_mode) for one in found):
         raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
     try:
         with parts.catalog.transaction():
             snapshot = Snapshot(parts, trees=trees)
             snapshot.collect(PathsToCheck(exact=True))
+            for why in snapshot.not_copied():  # It would be a mixture with the held version.
+                raise StoreError(why)
             line = line_of(snapshot.draft.digest())
             snapshot.draft.set_line(line)
             shadow = _prepare_shadow(parts, snapshot.draft.number)

@@ -35,6 +35,7 @@ from hadelect.replication.disk import (
     LockedError,
     ParentReplacedError,
     StoreError,
+    printable,
     store_errors,
 )
 from hadelect.replication.file_tree import Root
@@ -538,9 +539,7 @@ class Store:
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         parts = self._parts
-        wanted = (
-            self._copies.named(source) if isinstance(source, str) else parts.catalog.need(source)
-        )
+        wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
         parts.written.close()
 
         def name(digest: str) -> Line:
@@ -604,6 +603,32 @@ class Store:
         """By its name or path. Raises StoreError if there is none."""
         with store_errors(name):
             return self._copies.named(name)
+
+    def source_named(self, name: str) -> Version | str:
+        """What `state restore NAME` means: a kept version, or a saved copy. Raises StoreError.
+
+        A warning names the copy, so that wins if both have this name. Not a copy of an earlier
+        release, which held other files than its version, nor one that has lost a file.
+        """
+        kept = {str(one.line.version): one.line.version for one in reversed(self.versions())}
+        with store_errors(name):
+            copies = self.saved_copies()
+            copy = next((one for one in copies if one.is_named(name)), None)
+            if (version := kept.get(name)) and not (copy and self._wins(copy, version)):
+                return version
+        if copy is not None:
+            return copy.name
+        versions, saved = ", ".join(reversed(kept)), ", ".join(one.name for one in copies)
+        raise GoneError(
+            f"{printable(name[:100])} is not kept here; there is: {versions or 'none'};"
+            f" saved copies: {saved or 'none'}"
+        )
+
+    def _wins(self, copy: SavedCopy, version: Version) -> bool:
+        if copy.digest != version.digest:
+            return bool(copy.digest)
+        number = self._parts.catalog.need(version).id
+        return self._copies.holds(copy, self._parts.reader.rows, number)
 
     def forget(self, name: str) -> None:
         """Delete a saved copy. Raises StoreError if there is none of this name."""
