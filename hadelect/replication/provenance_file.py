@@ -34,12 +34,13 @@ SIZE = 512  # Bytes.
 
 ATTRIBUTE = "user.hadelect.directory"
 MARK_FILE = ".hadelect-directory"
+UNMARKED = "unmarked"  # It differs from every directory that has a mark.
 
 
 def identity_of(roots: Sequence[Root]) -> str:
-    """Of the directories above all roots; empty if one has no mark and cannot get one."""
+    """Of the directories above all roots; UNMARKED if one has no mark and cannot get one."""
     marks = [_mark_of(root.parent) or _new_mark(root.parent) for root in roots]
-    return digest_of(b" ".join(marks))[:12].hex() if all(marks) else ""
+    return digest_of(b" ".join(marks))[:12].hex() if all(marks) else UNMARKED
 
 
 def _mark_of(directory: int) -> bytes:
@@ -67,6 +68,8 @@ def _overwrite(path: Path, content: bytes) -> None:
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         disk.write(fd, content, 0)
+        if os.fstat(fd).st_size > len(content):  # It was damaged.
+            disk.truncate(fd, len(content))
         disk.sync(fd)
     finally:
         os.close(fd)
@@ -94,6 +97,7 @@ class ProvenanceFile:
     def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
         """Raises NewerError."""
         self._path = directory / NAME
+        self._roots = roots
         self._here = identity_of(roots)
         self._on_disk = self._read()
         self.stored = self._on_disk or Stored()
@@ -138,11 +142,26 @@ class ProvenanceFile:
 
     def held_is_here(self, *, for_good: bool = False) -> None:
         """The live files equal the held version. `for_good`: an operator means this directory."""
+        self._mark_again()
         home = self._here if for_good else self.stored.home or self._here
+        if home == UNMARKED and not for_good:  # It would look like another one once it has a mark.
+            home = ""
         self.stored = replace(self.stored, directory=self._here, home=home)
         self._write()
 
+    def _mark_again(self) -> None:
+        """The disk may have room for a mark by now."""
+        if self._here != UNMARKED:
+            return
+        self._here, stored = identity_of(self._roots), self.stored
+        self.stored = replace(
+            stored,
+            directory=self._here if stored.directory == UNMARKED else stored.directory,
+            home=self._here if stored.home == UNMARKED else stored.home,
+        )
+
     def accept_directory(self) -> None:
+        self._mark_again()
         self.stored = replace(self.stored, home=self._here)
         self._write()
 

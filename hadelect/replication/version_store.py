@@ -214,8 +214,13 @@ class Store:
         Ends an installation that was interrupted. Raises StoreError: a root is a mount point, a
         symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
         """
-        with store_errors(directory):
-            return cls(*open_parts(directory, roots, options.lock), directory, options)
+        with store_errors(directory), ExitStack() as held:
+            parts, lock = open_parts(directory, roots, options.lock)
+            held.callback(os.close, lock)
+            held.callback(parts.close)
+            store = cls(parts, lock, directory, options)
+            held.pop_all()
+        return store
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
         """Takes ownership of the results of open_parts()."""
