@@ -463,7 +463,8 @@ class Store:
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
-        if line != self.held and not newer(line.version, held):
+        # Not the whole line: an earlier release has stored ours without its last break.
+        if line.version != held and not newer(line.version, held):
             raise Refused(f"version {line.version} is not newer than {held}, which is held")
         if len(line.version.digest) != 64 or set(line.version.digest) - set("0123456789abcdef"):
             raise Refused(f"version {line.version} has no digest")
