@@ -41,7 +41,7 @@ def hear(name: str, data: bytes) -> None:
         words.take_advert(words.open_word(data).said)
     elif name == "ChangesRequest":
         pb.ChangesRequest.FromString(data)
-    elif name == "ChangesPart":
+    elif name.startswith("ChangesPart"):
         part = parsed(data)
         words.take_line(part.line)
         for entry in part.entries:

@@ -14,12 +14,11 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from hadelect.runtime.fields import put_version
-from hadelect.runtime.wire import Wire
-
 from hadelect.core import messages as say
+from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import End, Line, Replica, Version
+from hadelect.core.replication.records import Confirmation, LagRecord, Match, Phase, Provenance
+from hadelect.core.versions import BreakCause, End, Line, Replica, Version
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,
@@ -34,8 +33,10 @@ from hadelect.core.vocabulary import (
 )
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
+from hadelect.replication.json_files import put_note
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.peers import LocalMember, MessageSealer, Seal, transcript
+from hadelect.runtime.net.wire import Wire, put_version
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
@@ -163,8 +164,15 @@ def replication() -> dict[str, str]:
     return {name: data.hex() for name, data in said.items()}
 
 
+def note() -> dict[str, object]:
+    """With every part of the lag record."""
+    match = Match(B, Term(1), Millis(-1500), End(Term(64), 6, 9), Millis(-2000))
+    lag = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(match,))
+    return put_note(Note(VERSION, Millis(500), Term(65), lag, End(Term(64), 7, 9)))
+
+
 def catalog(into: Path, scratch: Path) -> None:
-    """A store with three versions, the blocks that only the older ones need, and a line aside."""
+    """A store with three versions, the blocks that only the older ones need, and a break."""
     member = Member(scratch / "member")
     member.spool.mkdir()
     (member.spool / "deep").mkdir()
@@ -173,9 +181,12 @@ def catalog(into: Path, scratch: Path) -> None:
     for lines in range(1, 4):
         member.queue.write_text("".join(f"job {number}\n" for number in range(1, lines + 1)))
         (member.spool / "deep/file").write_text(f"version {lines}\n")
-        assert member.snap() is not None
-    member.store.set_aside("another member wrote without knowing of this one")
+        gap = BreakCause.EDITED if lines == 2 else None
+        assert member.store.snapshot(member.line_of(1), gap=gap) is not None
+    member.store.persist(Provenance(Term(1), Phase.EDITED, BreakCause.EDITED))
     member.store.close()
+    for name in ("provenance.json", "aside/1.1/why.json"):
+        shutil.copy(member.path / "replication" / name, into)
     with tarfile.open(into / "catalog.tar.gz", "w:gz") as packed:
         packed.add(member.path, arcname=".")
 
@@ -209,6 +220,7 @@ def main() -> None:
         ("election-stream.json", election()),
         ("replication-stream.json", replication()),
         ("datagram.json", datagrams()),
+        ("replication.note-lag", note()),
         ("replication.unsaid", [("at 2026-12-20T00:00:00.000Z: a line was kept aside", True)]),
     ):
         (into / name).write_text(json.dumps(said, indent=1) + "\n")

@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.core import record
 from hadelect.monitor import memory
-from hadelect.replication import catalog, json_files, switch
+from hadelect.replication import catalog, json_files, provenance_file, saved_copies
 from hadelect.replication import wire as replication_wire
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
@@ -27,7 +27,8 @@ FORMATS = [
     ("`replication.note`", json_files.FORMAT, "replication.note"),
     ("`replication.shared`", json_files.FORMAT, "replication.shared"),
     ("`state.expected`", state_lock.FORMAT, "state.expected"),
-    ("`replication/aside/*/why.json`", switch.ASIDE_FORMAT, ""),  # It is in the catalog's.
+    ("`replication/aside/*/why.json`", saved_copies.FORMAT, "why.json"),
+    ("`replication/provenance.json`", provenance_file.FORMAT, "provenance.json"),
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
     ("`history`", history.FORMAT, "history"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),

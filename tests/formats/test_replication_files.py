@@ -1,9 +1,11 @@
 """What replication keeps on disk opens whole in every later release; what is newer is refused."""
 
 import json
+import os
 import re
 import shutil
 import sqlite3
+import subprocess
 import sys
 import tarfile
 from contextlib import closing
@@ -11,11 +13,15 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication.effects import Concern
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.versions import Break, BreakCause, End
 from hadelect.core.vocabulary import Term
 from hadelect.replication.catalog import FORMAT, Catalog
 from hadelect.replication.disk import StoreError
 from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
+from tests.e2e.releases import RELEASED, unpacked
 from tests.ports import free_ports
 from tests.processes import completed, configure
 from tests.replication.daemons import config, running
@@ -31,7 +37,11 @@ def kept(tmp_path: Path) -> Path:
     """The directory of a member, as the released catalog 3 left it. The paths of STATE_FILE stand
     in it: they are made those of this test.
     """
-    with tarfile.open(HERE / "catalog-3.tar.gz") as packed:
+    return unpack("catalog-3.tar.gz", tmp_path)
+
+
+def unpack(sample: str, tmp_path: Path) -> Path:
+    with tarfile.open(HERE / sample) as packed:
         packed.extractall(tmp_path / "member", filter="tar")
     roots = [str(tmp_path / "member" / name) for name in ("job_queue", "spool")]
     changed(tmp_path / "member", "roots", json.dumps(roots))
@@ -51,12 +61,17 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
         assert str(store.held and store.held.version) == "1.3"
         assert not store.look().dirty
         assert [str(one.line.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
-        (aside,) = store.asides()
+        (aside,) = store.saved_copies()
         assert aside.because == "another member wrote without knowing of this one"
+        assert aside.concern is Concern.KEPT  # An upgrade alarms nobody.
+        assert store.source_named("1.3") == store.versions()[0].line.version
+        assert store.source_named(str(aside.path)) == "1.3"
         assert (aside.path / "0.job_queue").read_text() == "job 1\njob 2\njob 3\n"
         store.restore(store.versions()[-1].line.version, member.line_of(Term(2)))
         assert member.queue.read_text() == "job 1\n"
         assert (member.spool / "deep/file").read_text() == "version 1\n"
+        store.restore("1.3", member.line_of(Term(2)))
+        assert member.queue.read_text() == "job 1\njob 2\njob 3\n"
     finally:
         store.close()
 
@@ -69,11 +84,12 @@ def test_a_damaged_catalog_names_its_remedy(kept: Path, value: object) -> None:
         Member(kept)
 
 
-def test_the_number_rises_with_the_catalog(kept: Path, tmp_path: Path) -> None:
-    """What is made today has the tables of the sample with its number. If this fails: give FORMAT
+def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
+    """Today's tables are those of the newest sample with its number. If this fails: give FORMAT
     the next number, migrate from the last, and add a sample (README.md).
     """
     Catalog(tmp_path / "new.sqlite", []).close()
+    kept = unpack("catalog-3-break.tar.gz", tmp_path)
 
     def tables(path: Path) -> tuple[int, set[str]]:
         with closing(sqlite3.connect(path)) as db:
@@ -97,7 +113,7 @@ def test_a_newer_catalog_is_refused_and_left_alone(kept: Path) -> None:
     assert catalog.read_bytes() == before
 
 
-@pytest.mark.parametrize("newer", ["catalog", "note"])
+@pytest.mark.parametrize("newer", ["catalog", "note", "provenance"])
 def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
     """As an administrator meets it who went back to an older release: 78, no traceback."""
     if newer == "catalog":
@@ -107,6 +123,8 @@ def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
     (kept / "replication").rename(state / "replication")
     if newer == "note":
         (state / "replication.note").write_text('{"format": 2}')
+    if newer == "provenance":
+        (state / "replication/provenance.json").write_text('{"format": 2}')
     had, port = (f"127.0.0.1:{port}" for port in free_ports(2))
     settings = {
         "HAD_LIST": had,
@@ -159,6 +177,77 @@ def test_a_sample_of_the_note_is_read(tmp_path: Path) -> None:
     assert note.known is not None
     assert [note.known.term, note.known.sequence, note.known.digest] == written["known"]
     assert note.others == written["others"]
+    assert note.lag is None
+
+
+def test_a_sample_of_the_note_with_the_lag_is_read(tmp_path: Path) -> None:
+    """Its times are moved together, by the time since it was written."""
+    written = json.loads((HERE / "replication.note-1-lag").read_text())
+    (tmp_path / "replication.note").write_text(json.dumps({**written, "at_ms": 0, "boot": ""}))
+    with closing(NoteFile(tmp_path, no_trouble)) as notes:
+        note = notes.read()
+    assert note.lag is not None
+    assert (note.lag_of, note.lag.confirmed.term) == (End(Term(64), 7, 9), 64)
+    (match,) = note.lag.matches
+    assert (match.name, match.led, match.holds) == ("cm2:51450", 1, End(Term(64), 6, 9))
+    assert note.lag.confirmed.at - match.copied_until == 1000
+
+
+def test_a_sample_of_the_provenance_is_read(tmp_path: Path) -> None:
+    """The directory that it names is not on this machine."""
+    (tmp_path / "replication").mkdir()
+    copied("provenance.json", tmp_path / "replication")
+    with closing(Member(tmp_path).store) as store:
+        file = store.provenance_file
+        assert file.provenance(None, 0) == Provenance(Term(1), Phase.EDITED, BreakCause.EDITED)
+        assert file.is_other_directory
+        assert file.is_away_from_home
+
+
+def test_a_sample_of_a_reason_is_read(kept: Path) -> None:
+    shutil.copy(HERE / "why.json-1", kept / "replication/aside/1.3/why.json")
+    with closing(Member(kept).store) as store:
+        (copy,) = store.saved_copies()
+    assert copy.because == "the last leader's files were changed while no scheduler ran"
+    assert (copy.concern, len(copy.digest)) == (Concern.ALARM, 64)
+
+
+def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
+    member = Member(unpack("catalog-3-break.tar.gz", tmp_path))
+    with closing(member.store) as store:
+        edited = Break(Term(1), 2, BreakCause.EDITED)
+        assert [one.line.last_break for one in store.versions()] == [edited, edited, None]
+        assert not store.look().dirty
+        store.restore("1.1", member.line_of(2))
+        assert member.queue.read_text() == "job 1\n"
+
+
+OPEN_CATALOG = """
+import pathlib, sys
+from hadelect.replication import catalog
+assert catalog.__file__.startswith(sys.argv[1])
+opened = catalog.Catalog(pathlib.Path(sys.argv[2]), sys.argv[3:])
+print(*(one.line.version for one in opened.versions()))
+"""
+
+
+@pytest.mark.parametrize("release", [RELEASED, "2f9b5c0"])
+def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> None:
+    """So the number stays, although the table of versions has one more column."""
+    old, member = unpacked(release, tmp_path / "released"), Member(tmp_path / "member")
+    with closing(member.store) as store:
+        member.queue.write_text("job 1\n")
+        member.snap()
+        store.adopt(member.line_of(1))
+    paths = old, member.path / "replication/catalog.sqlite", member.queue, member.spool
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", OPEN_CATALOG, *paths],
+        env={**os.environ, "PYTHONPATH": str(old)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.stdout.split() == ["1.2", "1.1"], done.stderr
 
 
 async def test_a_newer_note_is_refused_and_left_alone(tmp_path: Path) -> None:
@@ -214,6 +303,6 @@ def test_a_newer_copy_aside_is_shown_with_the_remedy(kept: Path) -> None:
     """Whatever it says of itself."""
     (kept / "replication/aside/1.3/why.json").write_text('{"format": 2}')
     member = Member(kept)
-    (aside,) = member.store.asides()
+    (aside,) = member.store.saved_copies()
     member.store.close()
     assert "written by a newer hadelect" in aside.because

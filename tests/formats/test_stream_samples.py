@@ -12,6 +12,8 @@ import grpc.aio
 import pytest
 from google.protobuf.json_format import MessageToDict
 
+from hadelect.core.frozen import replace
+from hadelect.core.versions import BreakCause, as_break
 from hadelect.core.vocabulary import Arbitration, Identity, Name
 from hadelect.pb import election_pb2, replication_pb2
 from hadelect.replication import wire
@@ -121,6 +123,21 @@ def grown(message: Any) -> Any:
     return message
 
 
+def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
+    """An advert and a line with what was added since the samples."""
+    word = replication_pb2.Word.FromString(said["advert of the dialler"])
+    advert = wire.take_advert(word.said)
+    assert advert.line is not None
+    line = as_break(advert.line, BreakCause.VANISHED)
+    word.said = wire.put_advert(replace(advert, line=line, clean=True))
+    part = replication_pb2.ChangesPart(line=wire.put_line(line), mac=KEY.of_line(line))
+    assert part.mac == replication_pb2.ChangesPart.FromString(said["ChangesPart"]).mac
+    return {
+        "advert with a break": word.SerializeToString().hex(),
+        "ChangesPart with a break": part.SerializeToString().hex(),
+    }
+
+
 def said_today() -> dict[str, Any]:
     """The samples, said by this code, with more than it knows itself."""
     ears, pen = Wire(B, IDENTITY, "c0ffee"), Wire(A, IDENTITY, "c0ffee")
@@ -136,6 +153,7 @@ def said_today() -> dict[str, Any]:
             spoken = replication_pb2.Spoken.FromString(message.said)
             message.said = grown(spoken).SerializeToString()
         replication[name] = grown(message).SerializeToString().hex()
+    replication |= with_a_break(replication_sample())
     datagrams = [json.dumps({**json.loads(one), "more": 1}) for one in sample("datagram-1.json")]
     return {"election": election, "replication": replication, "datagrams": datagrams}
 
@@ -152,7 +170,7 @@ def test_the_release_understands_us(tmp_path: Path) -> None:
         check=False,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stdout.split() == ["16", "9", "3"]
+    assert done.stdout.split() == ["16", "11", "3"]
 
 
 # --- who cannot be understood --------------------------------------------------------------------

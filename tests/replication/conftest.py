@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.replication.machines import Member, fill
+
 
 @pytest.fixture
 def place(tmp_path: Path) -> Iterator[Path]:
@@ -15,3 +17,18 @@ def place(tmp_path: Path) -> Iterator[Path]:
         return
     with tempfile.TemporaryDirectory(dir=memory) as place:
         yield Path(place)
+
+
+@pytest.fixture
+def source(place: Path) -> Iterator[Member]:
+    member = Member(place / "source")
+    fill(member)
+    yield member
+    member.store.close()
+
+
+@pytest.fixture
+def target(place: Path) -> Iterator[Member]:
+    member = Member(place / "target")
+    yield member
+    member.store.close()

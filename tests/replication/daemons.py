@@ -23,6 +23,7 @@ from hadelect.core.versions import Version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
 from hadelect.replication.disk import Worker
+from hadelect.replication.driver import Core
 from hadelect.replication.manifest import BlockRef
 from hadelect.replication.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
@@ -107,12 +108,10 @@ def config(
 
 
 @asynccontextmanager
-async def running(config: Config) -> AsyncIterator[Running]:
+async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Running]:
     assert config.replication is not None
     crashed: list[str] = []
-    around = MemberDeps(
-        small_policy, lambda: crashed.append("bug"), Notifier({}), read=lambda: one.written
-    )
+    around = MemberDeps(core, lambda: crashed.append("bug"), Notifier({}), read=lambda: one.written)
     root = config.replication.roots[0]
     worker = Worker()
     store = await worker.do(lambda: Peer.open(*options_of(config)))

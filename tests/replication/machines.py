@@ -6,10 +6,14 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 
+from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.versions import Line, continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.manifest import BLOCK
 from hadelect.replication.version_store import Options, Store
+
+KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
+LEFTOVER = Save("a failover", Concern.LEFTOVER)
 
 
 class Member:
@@ -88,6 +92,38 @@ def replicate(source: Member, target: Member) -> int:
     assert target.store.received is not None
     target.store.install(target.store.received)
     return sent
+
+
+def follow(source: Member, target: Member) -> None:
+    """Take a version and install it; then the target's shadow has it, too."""
+    source.snap()
+    replicate(source, target)
+    while target.store.catch_up():
+        pass
+
+
+def replace_files(
+    source: Member, target: Member, live: Save | None = None, held: Save | None = None
+) -> list[str]:
+    """Install the source's version; return the names of what was saved."""
+    assert source.store.held is not None
+    if source.store.held not in {target.store.held, target.store.received}:
+        send(source, target)
+    target.store.install(source.store.held, live, held)
+    return [copy.name for copy in target.store.just_saved]
+
+
+def files_of(member: Member) -> list[dict[bytes, tuple[object, ...]]]:
+    return [tree(member.queue), tree(member.spool)]
+
+
+def saved_files(member: Member, name: str) -> list[dict[bytes, tuple[object, ...]]]:
+    path = member.store.saved_copy(name).path
+    return [tree(path / "0.job_queue"), tree(path / "1.spool")]
+
+
+def concerns(member: Member) -> dict[str, str]:
+    return {copy.name: copy.concern.value for copy in member.store.saved_copies()}
 
 
 def fill(member: Member) -> None:

@@ -5,10 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.versions import End, Line, Version
-from hadelect.core.vocabulary import Millis, Term
+from hadelect.core.replication.records import Confirmation, LagRecord, Match
+from hadelect.core.versions import BreakCause, End, Line, Version, as_break
+from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
 from hadelect.replication.json_files import NOTE_FILE, NoteFile, put_note, wall_ms, write
@@ -85,3 +87,40 @@ def test_a_line_of_an_earlier_release() -> None:
     """It names no stores."""
     said = pb.Line(version=put_version(KNOWN), ends=[pb.End(term=1, sequence=3)])
     assert wire.take_line(said) == Line(KNOWN, (End(Term(1), 3),))
+
+
+def test_a_break_arrives_as_it_was_sent() -> None:
+    """A cause of a later release is still a break; one after its version is nonsense."""
+    line = as_break(Line(KNOWN), BreakCause.VANISHED)
+    advert = Advert(line=line, clean=True)
+    assert wire.take_advert(wire.put_advert(advert)) == advert
+    said = wire.put_line(line)
+    assert said is not None
+    said.last_break.cause = "flood"
+    assert wire.take_line(said) == as_break(line, BreakCause.UNKNOWN)
+    said.last_break.sequence += 1
+    with pytest.raises(wire.ProtocolError, match="comes after its version"):
+        wire.take_line(said)
+
+
+END = End(Term(64), 7, 9)
+LAG = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(Match(Name("cm2:1"), holds=END),))
+
+
+def test_the_lag_record_ages_with_the_note(tmp_path: Path) -> None:
+    """What was never confirmed stays so. Where time went backwards, there is no record."""
+    write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65), LAG, END)))
+    shifted(tmp_path, 3_600_000)
+    note, troubles = read(tmp_path)
+    assert note.lag is not None
+    assert note.lag.confirmed.at == -note.age_ms <= -3_600_500
+    assert (replace(note.lag, confirmed=LAG.confirmed), note.lag_of, troubles) == (LAG, END, [])
+    shifted(tmp_path, -60_000)
+    assert read(tmp_path)[0].lag is None
+
+
+def test_a_damaged_lag_record_is_told(tmp_path: Path) -> None:
+    write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500))) | {"lag": {"matches": 7}})
+    note, (trouble,) = read(tmp_path)
+    assert (note.age_ms, note.lag) == (UNKNOWN_MS, None)
+    assert "cannot be read" in trouble

@@ -9,22 +9,35 @@ from typing import Any
 
 import pytest
 
+from hadelect.core.versions import BreakCause
 from hadelect.replication import blocks, disk, shadow, snapshot
 from hadelect.replication.manifest import BLOCK
-from tests.replication.machines import Member, fill, replicate, send, tree
+from tests.replication.machines import (
+    ALARM,
+    KEPT,
+    Member,
+    files_of,
+    fill,
+    follow,
+    replicate,
+    saved_files,
+    send,
+)
 
 Killer = Callable[[int], None]
-WORK = ["snapshot", "receive", "install", "catch up", "restore", "aside"]
+WORK = ["snapshot", "receive", "install", "catch up", "restore"]
+# Work that saves what it replaces: an installation, a snapshot, and an operator's commands.
+SAVING = ["save", "break", "refill", "adopt", "restore saved"]
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("what", WORK)
+@pytest.mark.parametrize("what", WORK + SAVING)
 def test_killed_at_every_step(what: str, place: Path) -> None:
     """After the death of the process before any change of the disk, the live files are the old
     version or the new one, in all roots, and the same work done again succeeds.
     """
     steps = _killed(what, place, _before_a_step)
-    assert steps > {"aside": 10, "install": 3}.get(what, 12)
+    assert steps > {"install": 3}.get(what, 12)
 
 
 @pytest.mark.full
@@ -35,7 +48,7 @@ def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.Monkey
     assert _killed("snapshot", place, _before_a_step) > 12
 
 
-@pytest.mark.parametrize("what", ["snapshot", "receive", "catch up", "restore", "aside"])
+@pytest.mark.parametrize("what", ["snapshot", "receive", "catch up", "restore", *SAVING])
 def test_torn_writes(what: str, place: Path) -> None:
     """The same if half of a write has reached the disk, any of them."""
     assert _killed(what, place, _in_a_write) >= 3
@@ -71,7 +84,7 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
     """Kill it at each step in turn until it finishes; return the number of steps."""
     prepared, world = place / "prepared", place / "world"
     world.mkdir()
-    old, new = _prepared(world, what)
+    old, new, saved = _prepared(world, what)
     world.rename(prepared)
     at = 0
     while True:
@@ -80,13 +93,16 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
         died = _dies(world, what, lambda: killer(at))  # noqa: B023 - it is over when at changes.
         member = Member(world / "member")
         now = _contents(member)
-        assert now in (old, new), (what, at)
-        if what in {"snapshot", "receive", "catch up", "aside"}:
+        assert now in (old, new) or what == "refill", (what, at)  # That repairs them in place.
+        assert all(_saved(member, copy.name) in saved for copy in member.store.saved_copies()), at
+        if what in {"snapshot", "receive", "catch up", "break", "adopt"}:
             assert now == old, (what, at)
         source = Member(world / "source")
         _work(member, source, what)
         assert _contents(member) == new, (what, at)
         assert not member.store.look(exact=True).dirty, (what, at)
+        copies = [_saved(member, copy.name) for copy in member.store.saved_copies()]
+        assert copies == saved, (what, at)
         if what == "restore":  # Either switched in or abandoned.
             assert member.store.received is None, at
         if what == "catch up":
@@ -108,14 +124,56 @@ def _written_over(member: Member) -> None:
     member.store.restore(fetched.version, member.line_of(3))
 
 
-def _contents(member: Member) -> tuple[object, object]:
-    def bare(path: Path) -> dict[bytes, object]:
-        return {name: (found[0], found[3]) for name, found in tree(path).items()}
-
-    return bare(member.queue), bare(member.spool)
+def _bare(trees: list[dict[bytes, tuple[object, ...]]]) -> object:
+    return [{name: (found[0], found[3]) for name, found in one.items()} for one in trees]
 
 
-def _prepared(path: Path, what: str) -> tuple[object, object]:
+def _contents(member: Member) -> object:
+    return _bare(files_of(member))
+
+
+def _saved(member: Member, name: str) -> object:
+    return _bare(saved_files(member, name))
+
+
+def _change(member: Member) -> None:
+    with member.queue.open("r+b") as file:
+        file.seek(2 * BLOCK)
+        file.write(b"changed")
+    (member.spool / "deep" / "er" / "file").unlink()
+    (member.spool / "fresh").write_bytes(b"fresh")
+
+
+def _prepared_to_save(path: Path, what: str) -> tuple[object, object, list[object]]:
+    source, member = Member(path / "source"), Member(path / "member")
+    fill(source)
+    follow(source, member)
+    first = _contents(member)
+    _change(member)
+    changed = _contents(member)
+    result: tuple[object, object, list[object]] = changed, changed, [first]
+    if what == "save":
+        source.queue.write_bytes(b"another line")
+        source.snap()
+        send(source, member)
+        result = changed, _contents(source), [first, changed]
+    if what == "refill":
+        member.queue.write_bytes(source.queue.read_bytes())
+        refilled = _contents(member)
+        member.queue.write_bytes(b"")
+        result = _contents(member), refilled, [first]
+    if what == "restore saved":
+        member.store.adopt(member.line_of(1))
+        result = changed, first, [first, changed]
+    source.store.close()
+    member.store.close()
+    return result
+
+
+def _prepared(path: Path, what: str) -> tuple[object, object, list[object]]:
+    """The live files before and after the work, and the saved copies after it."""
+    if what in SAVING:
+        return _prepared_to_save(path, what)
     source, member = Member(path / "source"), Member(path / "member")
     fill(source)
     source.snap()
@@ -126,11 +184,7 @@ def _prepared(path: Path, what: str) -> tuple[object, object]:
         replicate(source, member)
     old = _contents(member)
     changing = member if what in {"snapshot", "restore"} else source
-    with changing.queue.open("r+b") as file:
-        file.seek(2 * BLOCK)
-        file.write(b"changed")
-    (changing.spool / "deep" / "er" / "file").unlink()
-    (changing.spool / "fresh").write_bytes(b"fresh")
+    _change(changing)
     new = _contents(changing)
     if what == "restore":
         member.snap()
@@ -144,11 +198,11 @@ def _prepared(path: Path, what: str) -> tuple[object, object]:
     if what == "catch up":
         replicate(source, member)
         old = new
-    if what in {"aside", "receive"}:
+    if what == "receive":
         new = old
     source.store.close()
     member.store.close()
-    return old, new
+    return old, new, [old] if what == "restore" else []
 
 
 def _work(member: Member, source: Member, what: str) -> None:
@@ -169,7 +223,25 @@ def _work(member: Member, source: Member, what: str) -> None:
                 oldest = member.store.versions()[-1]
                 member.store.restore(oldest.line.version, member.line_of(2))
         case _:
-            member.store.set_aside("it forked")
+            _work_that_saves(member, what)
+
+
+def _work_that_saves(member: Member, what: str) -> None:
+    store, line_of = member.store, member.line_of(2)
+    if store.held is not None and store.held.version.term == 2:
+        return
+    match what:
+        case "save":
+            if store.received is not None:
+                store.install(store.received, ALARM, KEPT)
+        case "break":
+            store.snapshot(line_of, gap=BreakCause.EDITED)
+        case "refill":
+            store.snapshot(line_of, gap=BreakCause.POWER_CUT)
+        case "adopt":
+            store.adopt(line_of)
+        case _:
+            store.restore("1.1", line_of)
 
 
 def _before_a_step(left: int) -> None:
@@ -273,7 +345,7 @@ class Unsynced:
 
 
 @pytest.mark.parametrize("many", [False, True], ids=["few files", "many files"])
-@pytest.mark.parametrize("what", WORK)
+@pytest.mark.parametrize("what", WORK + SAVING)
 def test_what_is_said_to_be_there_survives_a_power_cut(
     what: str, many: bool, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -298,6 +370,6 @@ def _survives(what: str, place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         unsynced = Unsynced(patch)
         _work(member, source, what)
         assert not unsynced.found
-        assert unsynced.commits or what == "aside"
+        assert unsynced.commits
     member.store.close()
     source.store.close()

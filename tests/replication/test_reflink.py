@@ -9,7 +9,7 @@ import pytest
 
 from hadelect.replication.manifest import BLOCK
 from tests.e2e.disks import Disk
-from tests.replication.machines import Member, replicate, same
+from tests.replication.machines import ALARM, KEPT, Member, replace_files, replicate, same
 
 MIB = 1 << 20
 
@@ -49,7 +49,9 @@ def test_a_shadow_takes_no_room(disk: Path) -> None:
     before = used(disk)
     while target.store.catch_up():
         pass
-    target.store.set_aside("it forked")
+    assert replace_files(source, target, held=KEPT) == ["1.1"]
+    (target.spool / "new").write_bytes(b"a stranger's")
+    assert replace_files(source, target, ALARM) == ["1.1-files"]
     assert used(disk) < before + 10 * MIB
     old, content = source.store.held, source.queue.read_bytes()
     with source.queue.open("r+b") as file:

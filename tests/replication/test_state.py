@@ -3,6 +3,8 @@
 import asyncio
 import json
 import os
+import re
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +13,10 @@ from click.testing import CliRunner, Result
 
 from hadelect.cli.main import cli
 from hadelect.cli.replication import size
-from tests.replication.daemons import Had, Running, pool, until
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.replication import policy
+from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 
 MIB = 1 << 20
 
@@ -52,16 +57,16 @@ async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
     async with pool(tmp_path, rate_limit=MIB) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(16 * MIB))
         await had.leads(7)
-        running: Any = {"bytes": 0}
+        progress: Any = {"bytes": 0}
         async with asyncio.timeout(60):
             while "16.0 MiB in " not in (await typed(backup)).stdout:
                 await asyncio.sleep(0)
-            while not running["bytes"]:
+            while not progress["bytes"]:
                 said = json.loads((await typed(backup, "list", "--format", "json")).stdout)
-                running = said.get("progress", running)
-        assert running["version"]["term"] == 7
-        assert running["from"] == leader.daemon.driver.rules.me
-        assert 0 < running["bytes"] < running["of_bytes"] == 16 * MIB
+                progress = said.get("progress", progress)
+        assert progress["version"]["term"] == 7
+        assert progress["from"] == leader.daemon.driver.rules.me
+        assert 0 < progress["bytes"] < progress["of_bytes"] == 16 * MIB
 
 
 async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
@@ -85,7 +90,7 @@ async def test_orders_are_answered(tmp_path: Path) -> None:
         assert (answer.exit_code, answer.stderr) == (1, "hadelect: refused: not by this policy\n")
 
 
-@pytest.mark.parametrize("order", [("restore", "7.1"), ("accept", "--accept-loss")])
+@pytest.mark.parametrize("order", [("restore", "7.1"), ("adopt",), ("accept", "--accept-loss")])
 async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[str]) -> None:
     """An empty reason is refused, because the history needs one."""
     async with pool(tmp_path) as (one, _):
@@ -99,7 +104,7 @@ async def test_accept_wants_one_consent(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, _):
         answer = await typed(one, "accept", "--reason", "x")
         assert answer.exit_code == 2  # click's own; main() makes it 64.
-        assert "one of the two" in answer.output
+        assert "say one of --accept-loss, " in answer.output
 
 
 def test_no_daemon(tmp_path: Path) -> None:
@@ -117,3 +122,66 @@ def test_no_daemon(tmp_path: Path) -> None:
 def test_sizes(number: int, words: str) -> None:
     """As short as a column wants it."""
     assert size(number) == words
+
+
+# --- With the real policy, in a pool of one whose HAD does not run ---
+
+
+def alone(home: Path) -> Config:
+    return config(addresses(1), 0, addresses(1), home)
+
+
+async def done(one: Running, *words: str) -> str:
+    answer = await typed(one, *words, "--reason", "a test")
+    assert answer.exit_code == 0, answer.output
+    return answer.stdout
+
+
+async def listed(one: Running) -> Any:
+    return json.loads((await typed(one, "list", "--format", "json")).stdout)
+
+
+async def test_adopt_is_undone_by_the_command_that_it_names(tmp_path: Path) -> None:
+    async with running(alone(tmp_path), policy) as one:
+        refused = await typed(one, "adopt", "--reason", "a test")
+        assert (refused.exit_code, "nothing to adopt" in refused.stderr) == (1, True)
+        for content in (b"first", b"second"):
+            (one.root / "job").write_bytes(content)
+            answer = await done(one, "adopt")
+        for content in (b"first", b"second"):
+            (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` undoes", answer)
+            answer = await done(one, "restore", name)
+            assert one.content() == {"job": content}
+        saved = (await listed(one))["asides"]
+        assert [copy["concern"] for copy in saved] == ["kept", "kept"]
+        await done(one, "restore", saved[0]["path"])
+        assert one.content() == {"job": b"first"}
+        refused = await typed(one, "restore", "nonsense", "--reason", "a test")
+        assert (refused.exit_code, saved[0]["name"] in refused.stderr) == (1, True)
+        with one.controllee():
+            assert (await typed(one, "adopt", "--reason", "a test")).exit_code == 1
+        assert "even without room" in await done(one, "accept", "--accept-unsaved")
+
+
+async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
+    """Of another directory, and of a saved copy that alarms."""
+    (tmp_path / "disk").mkdir()
+    settings = alone(tmp_path)
+    root = tmp_path / "disk/spool"
+    settings = replace(settings, replication=replace(settings.replication, roots=(root,)))
+    root.mkdir()
+    async with running(settings, policy) as one:
+        (root / "job").write_bytes(b"job")
+        await done(one, "adopt")
+    root.parent.rename(tmp_path / "first")
+    shutil.copytree(tmp_path / "first/spool", root)
+    (settings.state_dir / "replication/aside/unknown").mkdir()
+    async with running(settings, policy) as one:
+        await until(lambda: len(one.daemon.driver.replica.warnings) == 2)
+        directory, copy = (await listed(one))["replica"]["warnings"]
+        assert "`hadelect state accept --accept-directory --reason WHY`" in directory
+        assert "`hadelect state restore unknown --reason WHY`" in copy
+        assert "`hadelect state forget unknown`" in copy
+        await done(one, "accept", "--accept-directory")
+        await done(one, "forget", "unknown")
+        await until(lambda: not one.daemon.driver.replica.warnings)

@@ -7,7 +7,6 @@ import os
 import shutil
 import sqlite3
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -27,22 +26,7 @@ from hadelect.replication.file_tree import signature
 from hadelect.replication.manifest import BLOCK, EntryChange, Kind, Refused
 from hadelect.replication.version_store import Options, Store
 from hadelect.supervisor import state_lock
-from tests.replication.machines import Member, fill, replicate, same, send, tree
-
-
-@pytest.fixture
-def source(place: Path) -> Iterator[Member]:
-    member = Member(place / "source")
-    fill(member)
-    yield member
-    member.store.close()
-
-
-@pytest.fixture
-def target(place: Path) -> Iterator[Member]:
-    member = Member(place / "target")
-    yield member
-    member.store.close()
+from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
 
 
 def test_replicates_exactly(source: Member, target: Member) -> None:
@@ -223,24 +207,6 @@ def test_a_mark_costs_nothing_and_is_served(source: Member, target: Member) -> N
     assert target.store.held == marked
 
 
-def test_a_line_that_lost_is_kept_aside(source: Member) -> None:
-    """They are plain files with a reason, kept until an operator deletes them."""
-    source.snap()
-    before = tree(source.spool)
-    path = source.store.set_aside("it forked")
-    assert tree(path / "1.spool") == before
-    assert path.name == "1.1"
-    assert source.store.set_aside("again").name == "1.1-2"
-    source.reopen()
-    assert [(kept.name, kept.because) for kept in source.store.asides()] == [
-        ("1.1", "it forked"),
-        ("1.1-2", "again"),
-    ]
-    source.store.forget("1.1")
-    with pytest.raises(StoreError, match="no copy '1.1'"):
-        source.store.forget("1.1")
-
-
 EVIL = [
     EntryChange(1, b"../out", Kind.FILE),
     EntryChange(1, b"/etc/passwd", Kind.FILE),
@@ -414,11 +380,11 @@ def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -
     with target.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
         with pytest.raises(LockedError):
-            target.store.install(line, aside="it forked")
-    assert target.store.asides() == []
-    path = target.store.install(line, aside="it forked")
-    assert path is not None
-    assert (path / "0.job_queue").read_bytes() == b"another line"
+            target.store.install(line, ALARM)
+    assert target.store.saved_copies() == []
+    target.store.install(line, ALARM)
+    (copy,) = target.store.just_saved
+    assert (copy.path / "0.job_queue").read_bytes() == b"another line"
     assert same(source, target)
 
 
@@ -430,18 +396,19 @@ def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) 
     held = target.store.held
     assert held is not None
     with pytest.raises(GoneError, match="not kept any more"):  # The shadow is behind.
-        target.store.install(held, "it was written to")
-    assert target.store.asides() == []
+        target.store.install(held, ALARM)
+    assert target.store.saved_copies() == []
 
 
 def test_a_first_installation_keeps_no_empty_directory(source: Member, target: Member) -> None:
-    """An empty directory on a new standby is not kept aside; one with a file in it is."""
+    """A package makes empty directories and files on a new standby: they are not saved."""
     source.snap()
     target.spool.mkdir()
+    (target.spool / "empty").touch()
     send(source, target)
     assert target.store.received is not None
-    assert target.store.install(target.store.received, aside="before the first version") is None
-    assert target.store.asides() == []
+    target.store.install(target.store.received, ALARM)
+    assert target.store.saved_copies() == []
     assert same(source, target)
 
 
@@ -464,8 +431,8 @@ def test_a_copy_that_was_deleted_is_not_kept_aside(
     if left == "more":
         (target.spool / "deep/new").touch()
     assert target.store.held is not None
-    kept = target.store.install(target.store.held, aside="it was written to")
-    assert (kept is not None) is (left == "more")
+    target.store.install(target.store.held, ALARM)
+    assert bool(target.store.just_saved) is (left == "more")
     assert same(source, target)
 
 
@@ -483,9 +450,9 @@ def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Membe
         file.write(b"a stranger's")
     assert target.store.look().dirty
     assert target.store.received is not None
-    kept = target.store.install(target.store.received, aside="it was written to")
-    assert kept is not None
-    assert (kept / "0.job_queue").read_bytes().endswith(b"a stranger's")
+    target.store.install(target.store.received, ALARM)
+    (copy,) = target.store.just_saved
+    assert (copy.path / "0.job_queue").read_bytes().endswith(b"a stranger's")
     assert same(source, target)
 
 
@@ -539,11 +506,12 @@ def test_a_first_installation_keeps_what_is_there(source: Member, target: Member
     source.snap()
     target.spool.mkdir()
     (target.spool / "empty").touch()
+    (target.spool / "job").write_bytes(b"job")
+    before = tree(target.spool)
     send(source, target)
     assert target.store.received is not None
-    kept = target.store.install(target.store.received, aside="before the first version")
-    assert kept is not None
-    assert (kept / "1.spool" / "empty").exists()
+    target.store.install(target.store.received, ALARM)
+    assert tree(target.store.saved_copy("none").path / "1.spool") == before
 
 
 def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member) -> None:

@@ -158,7 +158,8 @@ async def test_an_errand_ends_as_the_daemon_says(
         side.client.run(PREPARE)
         asked = (await daemon.hears("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
-        assert daemon.heard[-2].told == pb.Told(leader=A, term=64, leads=True, started=True)
+        told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
+        assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
         assert await side.ran() == CommandFinished(7, *outcome)

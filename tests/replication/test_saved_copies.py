@@ -1,0 +1,279 @@
+"""What is replaced is saved first, as plain files, and one command brings it back."""
+
+import fcntl
+import os
+import shutil
+import time
+
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.core.versions import BreakCause, Version
+from hadelect.core.vocabulary import Millis
+from hadelect.replication import store_parts
+from hadelect.replication.disk import EmptyStateError, GoneError, LockedError, StoreError
+from hadelect.replication.saved_copies import LEFTOVERS_KEPT, kept_version, live_files
+from tests.replication.machines import (
+    ALARM,
+    KEPT,
+    LEFTOVER,
+    Member,
+    concerns,
+    files_of,
+    follow,
+    replace_files,
+    replicate,
+    same,
+    saved_files,
+)
+
+MIB = 1 << 20
+
+
+def write(member: Member, content: bytes) -> Version:
+    member.queue.write_bytes(content)
+    line = member.snap()
+    assert line is not None
+    return line.version
+
+
+def add_odd_files(member: Member) -> None:
+    deep = member.spool.joinpath(*["d"] * 40)
+    deep.mkdir(parents=True)
+    (deep / ("n" * 255)).write_bytes(b"deep")
+    (member.spool / "dangling").symlink_to("nowhere")
+    os.lchown(member.spool / "dangling", 56, 78)
+    (member.spool / "program").write_bytes(b"program")
+    (member.spool / "program").chmod(0o4555)
+    os.utime(member.spool / "program", ns=(0, -5))
+    with (member.spool / "holes").open("wb") as file:
+        file.seek(5 * MIB + 3)
+        file.write(b"middle")
+        file.truncate(12 * MIB + 1)
+    (member.spool / "d").chmod(0o555)
+
+
+# --- What a copy holds ---
+
+
+@pytest.mark.parametrize("name", ["1.1", "1.1-files"])
+def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
+    """Names, contents, modes, owners, times, links and holes; and so is the restored state."""
+    add_odd_files(source)
+    follow(source, target)
+    held = files_of(target)
+    (target.spool / "new").write_bytes(b"a stranger's")
+    wanted = held if name == "1.1" else files_of(target)
+    write(source, b"another line")
+    assert replace_files(source, target, ALARM, KEPT) == ["1.1-files", "1.1"]
+    target.reopen()
+    assert concerns(target) == {"1.1": "kept", "1.1-files": "alarm"}
+    assert saved_files(target, name) == wanted
+    assert (target.store.saved_copy(name).path / "1.spool/holes").stat().st_blocks * 512 <= MIB
+    target.store.restore(name, target.line_of(2))
+    assert files_of(target) == wanted
+    assert not target.store.look(exact=True).dirty
+    replicate(target, source)
+    assert same(source, target)
+
+
+@pytest.mark.parametrize("accident", ["deleted", "overwritten"])
+def test_a_version_is_saved_without_the_live_files(
+    source: Member, target: Member, accident: str
+) -> None:
+    follow(source, target)
+    held = files_of(target)
+    if accident == "deleted":
+        shutil.rmtree(target.spool)
+    target.queue.write_bytes(bytes(target.queue.stat().st_size))
+    write(source, b"another line")
+    assert replace_files(source, target, held=ALARM) == ["1.1"]
+    assert saved_files(target, "1.1") == held
+
+
+def test_a_lost_version_gets_no_copy_of_its_name(source: Member, target: Member) -> None:
+    """The live files were its only copy here. What is left of them is saved."""
+    source.snap()
+    replicate(source, target)
+    target.queue.write_bytes(b"a stranger's")
+    left = files_of(target)
+    write(source, b"another line")
+    assert replace_files(source, target, ALARM, ALARM) == ["1.1-files"]
+    assert saved_files(target, "1.1-files") == left
+    assert [path.name for path in (target.path / "replication/aside").iterdir()] == ["1.1-files"]
+
+
+def test_holes_need_no_room(source: Member) -> None:
+    os.truncate(source.queue, 100 * MIB)
+    source.snap()
+    parts = source.store._parts
+    assert kept_version(parts.reader, parts.catalog.versions()[0]).size < 2 * MIB
+    assert live_files(parts.roots, "1.1-files").size < 2 * MIB
+
+
+# --- How many there are ---
+
+
+def test_the_same_files_are_saved_once(source: Member, target: Member) -> None:
+    """But once more if they alarm now, and other files of the same size get their own copy."""
+    follow(source, target)
+    for content, how, name in (
+        (b"one", KEPT, "1.1-files"),
+        (b"one", KEPT, "1.1-files"),
+        (b"one", ALARM, "1.1-files-2"),
+        (b"two", KEPT, "1.1-files-3"),
+    ):
+        (target.spool / "new").write_bytes(content)
+        assert replace_files(source, target, how) == [name]
+    assert list(concerns(target).values()) == ["kept", "alarm", "kept"]
+
+
+@pytest.mark.parametrize("change", ["moved out", "edited"])
+def test_a_copy_that_was_changed_does_not_count(
+    source: Member, target: Member, change: str
+) -> None:
+    """The version is saved again, and its name means the version."""
+    follow(source, target)
+    assert replace_files(source, target, held=KEPT) == ["1.1"]
+    assert replace_files(source, target, held=KEPT) == ["1.1"]
+    assert target.store.source_named("1.1") == "1.1"
+    file = target.store.saved_copy("1.1").path / "1.spool/deep/er/file"
+    file.unlink() if change == "moved out" else file.write_bytes(b"CONTENT")
+    assert isinstance(target.store.source_named("1.1"), Version)
+    assert replace_files(source, target, held=KEPT) == ["1.1-2"]
+    assert saved_files(target, "1.1-2") == files_of(source)
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["in order", "the clock is set back"])
+def test_leftovers_do_not_pile_up(
+    source: Member, target: Member, step: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The one that was just saved stays, and so do all other copies."""
+    follow(source, target)
+    began = time.time()
+    for turn, how in enumerate([KEPT, ALARM, *[LEFTOVER] * 6]):
+        monkeypatch.setattr(time, "time", lambda turn=turn: began + step * turn)
+        (target.spool / "new").write_bytes(b"%d" % turn)
+        before = files_of(target)
+        (name,) = replace_files(source, target, how)
+        assert saved_files(target, name) == before
+    assert sorted(concerns(target).values()) == ["alarm", "kept", *["leftover"] * LEFTOVERS_KEPT]
+
+
+@pytest.mark.parametrize(("parted_ms", "concern"), [(0, "leftover"), (3_600_000, "alarm")])
+def test_a_leftover_of_a_long_time_alarms(
+    source: Member, target: Member, parted_ms: int, concern: str
+) -> None:
+    follow(source, target)
+    (target.spool / "new").write_bytes(b"written just now")
+    replace_files(source, target, replace(LEFTOVER, parted_ms=Millis(parted_ms)))
+    assert concerns(target) == {"1.1-files": concern}
+
+
+@pytest.mark.parametrize("why", ["", "[]", '{"because": "", "taken_at": 1, "concern": "new"}'])
+def test_a_copy_that_does_not_say_what_it_is_alarms(
+    source: Member, target: Member, why: str
+) -> None:
+    follow(source, target)
+    replace_files(source, target, held=KEPT)
+    (target.store.saved_copy("1.1").path / "why.json").write_text(why)
+    assert concerns(target) == {"1.1": "alarm"}
+
+
+def test_a_copy_stays_until_it_is_forgotten(source: Member, target: Member) -> None:
+    follow(source, target)
+    replace_files(source, target, held=ALARM)
+    target.reopen()
+    assert [(it.name, it.because) for it in target.store.saved_copies()] == [("1.1", "it forked")]
+    target.store.forget("1.1")
+    assert not list((target.path / "replication/aside").iterdir())
+    with pytest.raises(StoreError, match=r"no saved copy 1\.1"):
+        target.store.forget("1.1")
+
+
+# --- Restore and adopt ---
+
+
+@pytest.mark.parametrize("live", ["clean", "changed", "emptied"])
+def test_a_restore_can_be_undone(source: Member, live: str) -> None:
+    """By the first of the copies that it has saved."""
+    first, old = write(source, b"first"), files_of(source)
+    write(source, b"second")
+    if live == "emptied":
+        shutil.rmtree(source.spool)
+    if live != "clean":
+        source.queue.write_bytes(b"third" if live == "changed" else b"")
+    before = files_of(source)
+    line = source.store.restore(first, source.line_of(2))
+    assert line.last_break is not None
+    assert (line.last_break.cause, files_of(source)) == (BreakCause.RESTORED, old)
+    source.store.restore(source.store.just_saved[0].name, source.line_of(2))
+    assert files_of(source) == before
+    assert set(concerns(source).values()) == {"kept"}
+
+
+def test_trying_one_version_removes_no_other(
+    source: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Nor the replaced one, nor in a second session of the day. Later they are dropped."""
+    clock = [0.0]
+    monkeypatch.setattr(time, "time", lambda: clock[0])
+    contents = {}
+    for session in range(2):
+        for turn in range(12):
+            clock[0] += 100
+            contents[write(source, b"%d.%d" % (session, turn))] = files_of(source)
+        listed = [one.line.version for one in source.store.versions()]
+        for version in reversed(listed):
+            clock[0] += 100
+            contents[source.store.restore(version, source.line_of(1)).version] = contents[version]
+            assert files_of(source) == contents[version]
+            assert set(listed) <= {one.line.version for one in source.store.versions()}
+    clock[0] += store_parts.LONG
+    write(source, b"the next day")
+    assert len(source.store.versions()) == source.store.keep
+
+
+def test_a_restore_that_cannot_work_changes_nothing(source: Member) -> None:
+    source.snap()
+    source.queue.write_bytes(b"adopted")
+    source.store.adopt(source.line_of(1))
+    before, path = files_of(source), source.store.saved_copy("1.1").path
+    with pytest.raises(GoneError, match=r"9\.9 is not kept here; .*1\.2, 1\.1; saved copies: 1\.1"):
+        source.store.source_named("9.9")
+    with source.lock.open("w") as held:
+        fcntl.flock(held, fcntl.LOCK_SH)
+        with pytest.raises(LockedError):
+            source.store.restore("1.1", source.line_of(2))
+        with pytest.raises(LockedError):
+            source.store.adopt(source.line_of(2))
+    shutil.rmtree(path / "1.spool")
+    (path / "0.job_queue").unlink()
+    with pytest.raises(EmptyStateError, match="nothing to restore"):
+        source.store.restore("1.1", source.line_of(2))
+    assert (files_of(source), list(concerns(source))) == (before, ["1.1"])
+
+
+@pytest.mark.parametrize("had", ["no version", "the same", "another"])
+def test_adopted_files_are_a_break(source: Member, target: Member, had: str) -> None:
+    """The version before is saved, if there was another one."""
+    if had != "no version":
+        source.snap()
+    held = files_of(source)
+    if had == "another":
+        source.queue.write_bytes(b"a backup")
+    before = files_of(source)
+    line = source.store.adopt(source.line_of(2))
+    assert line.last_break is not None
+    assert (line.last_break.place, line.last_break.cause) == ((2, 1), BreakCause.ADOPTED)
+    assert concerns(source) == ({"1.1": "kept"} if had == "another" else {})
+    assert all(saved_files(source, name) == held for name in concerns(source))
+    replicate(source, target)
+    assert files_of(source) == files_of(target) == before
+
+
+def test_nothing_is_not_adopted(target: Member) -> None:
+    target.queue.touch()
+    with pytest.raises(EmptyStateError, match="nothing to adopt"):
+        target.store.adopt(target.line_of(1))
+    assert target.store.held is None

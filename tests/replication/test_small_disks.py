@@ -1,0 +1,192 @@
+"""Saving and marking without room, without extended attributes, and without root's rights."""
+
+import contextlib
+import ctypes
+import os
+import signal
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.versions import BreakCause
+from hadelect.core.vocabulary import Term
+from hadelect.replication.disk import NoRoomToSaveError, StoreError
+from hadelect.replication.provenance_file import MARK_FILE
+from tests.replication.machines import (
+    ALARM,
+    KEPT,
+    Member,
+    concerns,
+    files_of,
+    fill,
+    follow,
+    replace_files,
+    same,
+)
+
+CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
+NOBODY = 65534
+_libc = ctypes.CDLL(None, use_errno=True)
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system: needs root")
+
+
+def in_a_namespace(story: Callable[[], None]) -> None:
+    """Run it in a child, whose mounts end with it."""
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            signal.alarm(200)  # Large files would wait for threads that a child does not have.
+            assert _libc.unshare(CLONE_NEWNS) == 0
+            assert _libc.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
+            story()
+            code = 0
+        except BaseException:  # noqa: BLE001 - it is a child: its traceback is its answer.
+            traceback.print_exc()
+        finally:
+            os._exit(code)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+
+
+def mount(path: Path, kind: bytes = b"tmpfs", options: bytes = b"") -> Path:
+    path.mkdir(exist_ok=True)
+    assert _libc.mount(b"none", os.fsencode(path), kind, ctypes.c_ulong(0), options) == 0
+    return path
+
+
+def filled(path: Path) -> Member:
+    member = Member(path)
+    fill(member)
+    return member
+
+
+# --- No room to save ---
+
+
+def replace_it(source: Member, member: Member, work: str, *, unsaved: bool) -> None:
+    store, line_of = member.store, member.line_of(2)
+    assert source.store.held is not None
+    match work:
+        case "install":
+            store.install(source.store.held, ALARM, KEPT, unsaved=unsaved)
+        case "snapshot":
+            store.snapshot(line_of, gap=BreakCause.EDITED, unsaved=unsaved)
+        case "adopt":
+            store.adopt(line_of, unsaved=unsaved)
+        case _:
+            store.restore(source.store.held.version, line_of, unsaved=unsaved)
+
+
+@pytest.mark.parametrize("lack", [b"size=8m", b"size=64m,nr_inodes=40"], ids=["bytes", "inodes"])
+@pytest.mark.parametrize("work", ["install", "snapshot", "adopt", "restore"])
+def test_without_room_nothing_is_replaced_until_it_is_waived(
+    place: Path, work: str, lack: bytes
+) -> None:
+    def story() -> None:
+        source = filled(place / "source")
+        for job in range(40):
+            (source.spool / f"job.{job}").write_bytes(b"job")
+        (place / "state").mkdir()
+        member = Member(mount(place / "member", options=lack), place / "state")
+        follow(source, member)
+        member.queue.write_bytes(b"changed")
+        before = files_of(member), member.store.held
+        with pytest.raises(NoRoomToSaveError, match=r"1\.1 cannot be saved in .*/aside"):
+            replace_it(source, member, work, unsaved=False)
+        assert (files_of(member), member.store.held) == before
+        assert not list((member.path / "replication/aside").iterdir())
+        replace_it(source, member, work, unsaved=True)
+        assert not member.store.look(exact=True).dirty
+        assert same(source, member) is (work in {"install", "restore"})
+        assert member.store.just_saved == member.store.saved_copies() == []
+
+    in_a_namespace(story)
+
+
+def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
+    """The daemon is not root. It neither replaces that file unsaved, nor restores without it."""
+
+    def story() -> None:
+        home = mount(place / "home")
+        place.chmod(0o755)
+        os.setgid(NOBODY)
+        os.setuid(NOBODY)
+        _libc.prctl(4, 1, 0, 0, 0)  # PR_SET_DUMPABLE: /proc/self is ours again.
+        source, member = Member(home / "source"), Member(home / "member")
+        source.spool.mkdir()
+        source.queue.write_bytes(b"queue")
+        follow(source, member)
+        assert replace_files(source, member, held=KEPT) == ["1.1"]
+        member.queue.write_bytes(b"changed")
+        (member.spool / "closed").mkdir(0)
+        assert member.store.last_changed()
+        with pytest.raises(NoRoomToSaveError, match="closed: Permission denied"):
+            replace_it(source, member, "install", unsaved=False)
+        replace_it(source, member, "install", unsaved=True)
+        assert same(source, member)
+        (member.store.saved_copy("1.1").path / "0.job_queue").chmod(0)
+        with pytest.raises(StoreError, match="may not read it"):
+            member.store.restore("1.1", member.line_of(2))
+        assert list(concerns(member)) == ["1.1"]
+
+    in_a_namespace(story)
+
+
+# --- The provenance and the mark ---
+
+
+def test_the_provenance_is_written_on_a_full_disk(place: Path) -> None:
+    def story() -> None:
+        member = filled(mount(place / "member", options=b"size=2m"))
+        member.snap()
+        with (member.path / "others").open("wb", buffering=0) as file, contextlib.suppress(OSError):
+            while file.write(bytes(4096)):
+                pass
+        member.store.persist(Provenance(Term(1), Phase.ENDED))
+        assert b'"ended"' in (member.path / "replication/provenance.json").read_bytes()
+
+    in_a_namespace(story)
+
+
+def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
+    def story() -> None:
+        member = Member(place / "member", mount(place / "state", b"ramfs"))
+        fill(member)
+        member.snap()
+        member.queue.write_bytes(b"changed")
+        member.reopen()
+        assert (place / "state" / MARK_FILE).stat().st_size
+        assert not member.store.look().other_directory
+        mount(place / "state", b"ramfs")
+        member.reopen()
+        assert member.store.look().other_directory
+
+    in_a_namespace(story)
+
+
+def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) -> None:
+    """After it got a version, the stale files of the first one do not pass for the state."""
+
+    def story() -> None:
+        source, state = filled(place / "source"), place / "state"
+        state.mkdir()
+        member = Member(place / "member", state)
+        follow(source, member)
+        mount(state, options=b"nr_inodes=1")
+        member.reopen()
+        assert member.store.provenance_file.is_other_directory
+        remount = ctypes.c_ulong(32)
+        assert _libc.mount(b"none", os.fsencode(state), None, remount, b"nr_inodes=999") == 0
+        source.queue.write_bytes(b"newer")
+        follow(source, member)
+        member.reopen()
+        assert not member.store.provenance_file.is_other_directory
+        member.store.close()
+        assert _libc.umount(os.fsencode(state)) == 0
+        assert member.open().look().other_directory
+
+    in_a_namespace(story)
