@@ -14,35 +14,36 @@ import contextlib
 import fcntl
 import os
 import time
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import dataclass
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Line, Version, as_break, continues, newer
 from hadelect.replication import damage, disk
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Draft, Row, Rows, change_of, runs
+from hadelect.replication.catalog import NOTHING, Catalog, Draft, VersionRow, change_of
 from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
     ParentReplacedError,
     StoreError,
+    printable,
     store_errors,
 )
 from hadelect.replication.file_tree import Root
 from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.incoming import IncomingVersion
-from hadelect.replication.manifest import DIGEST, PART, BlockRef, EntryChange, Kind, Refused
+from hadelect.replication.manifest import EntryChange, Refused
 from hadelect.replication.provenance_file import ProvenanceFile
+from hadelect.replication.read_only_store import ReadOnlyStore
 from hadelect.replication.saved_copies import SavedCopies, SavedCopy
 from hadelect.replication.saver import Saver
 from hadelect.replication.shadow import RotCheck
@@ -187,109 +188,12 @@ class ExpectedFiles:
         state_lock.write_precheck(self._path, [], [], content=False)
 
 
-# --- Serving peers ---
-#
-# A read-only view of the store, which serves other members from its own thread.
-#
-# Law 1: it writes nothing. A peer never waits for a snapshot, nor a snapshot for a peer.
-# Law 2: the files may change at any instant; only verified blocks are sent (blocks.py).
-
-
-def changes(rows: Rows, number: int, base: int) -> Iterator[EntryChange]:
-    """From the version `base` (NOTHING: from none) to the version `number`."""
-    if base != NOTHING:
-        for row in rows.only_in(base, number):
-            if rows.at(number, row.root, row.path) is None:
-                yield EntryChange(row.root, row.path, Kind.GONE)
-    for row in rows.only_in(number, base):
-        if row.kind == Kind.FILE:
-            yield from _file_changes(rows, row, number, base)
-        else:
-            yield change_of(row)
-
-
-def _file_changes(rows: Rows, row: Row, number: int, base: int) -> Iterator[EntryChange]:
-    header = change_of(row)
-    last: EntryChange | None = None
-    for first, digests in _changed_blocks(rows, row, number, base):
-        if last is not None:
-            yield replace(last, more=True)
-        last = replace(header, first=first, blocks=digests)
-    yield last or header
-
-
-def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tuple[int, bytes]]:
-    old = rows.at(base, row.root, row.path) if base != NOTHING else None
-    file = old.file if old is not None and old.kind == Kind.FILE else None
-    for start, digests in rows.digests(row.file, number):
-        have = rows.chunk(file, base, start // CHUNK) if file is not None else b""
-        for first, count in runs(digests, have, PART):
-            yield start + first, digests[first * DIGEST : (first + count) * DIGEST]
-
-
-class ReadOnlyStore:
-    def __init__(self, directory: Path, roots: Sequence[Path]) -> None:
-        """The store in `directory` must be open. Raises StoreError, OSError."""
-        self.pins: Counter[int] = Counter()  # Versions that the store must not drop.
-        self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
-        self._roots = [Root(root) for root in roots]
-        self._packs = Packs(directory / "packs", self._catalog)
-        self._reader = Reader(self._catalog, self._roots, self._packs)
-
-    def close(self) -> None:
-        self._reader.forget()
-        self._packs.close()
-        for root in self._roots:
-            root.close()
-        self._catalog.close()
-
-    def knows(self, version: Version) -> Line | None:
-        """The line of a version whose entries are known here (same term, sequence and digest)."""
-        taken = self._catalog.find(version)
-        return taken.line if taken is not None else None
-
-    def pin(self, version: Version) -> int:
-        """Keep a version until unpin() is called with the result. Raises GoneError."""
-        number = self._catalog.need(version).id
-        self.pins[number] += 1
-        return number
-
-    def unpin(self, number: int) -> None:
-        self.pins[number] -= 1
-        if not self.pins[number]:
-            del self.pins[number]
-        self._reader.forget()  # A deleted file takes space while it is open.
-
-    def changes(self, version: Version, base: Version | None) -> Iterator[EntryChange]:
-        """The entries that differ from `base`; all entries if that is None or not known here.
-
-        They come in any order, but the parts of one file are consecutive. Raises GoneError.
-        """
-        number = self._catalog.need(version).id
-        known = self._catalog.find(base)
-        return changes(self._reader.rows, number, known.id if known else NOTHING)
-
-    def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
-        """One piece (at most 1 MiB) for each ref, verified. Raises GoneError."""
-        number = self._catalog.need(version).id
-        self._reader.forget()
-        for ref in wanted:
-            with store_errors(version):
-                piece = self._read(number, ref)
-            yield piece
-
-    def _read(self, number: int, ref: BlockRef) -> bytes:
-        try:
-            return self._reader.read(number, ref)
-        except GoneError:  # Perhaps a switch came between the reads of shadow and live file.
-            self._reader.forget()
-            return self._reader.read(number, ref)
-
-
 # --- The store ---
 
 CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
 LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
+SAME_ACCIDENT_SECONDS = 3600.0
+MOST_ALARMS = 6  # With so many, one more accident of the same kind is not saved.
 
 
 class Store:
@@ -313,8 +217,13 @@ class Store:
         Ends an installation that was interrupted. Raises StoreError: a root is a mount point, a
         symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
         """
-        with store_errors(directory):
-            return cls(*open_parts(directory, roots, options.lock), directory, options)
+        with store_errors(directory), ExitStack() as held:
+            parts, lock = open_parts(directory, roots, options.lock)
+            held.callback(os.close, lock)
+            held.callback(parts.close)
+            store = cls(parts, lock, directory, options)
+            held.pop_all()
+        return store
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
         """Takes ownership of the results of open_parts()."""
@@ -475,21 +384,26 @@ class Store:
             return as_break(line, gap if gap is BreakCause.ADOPTED else None)
         replaced = [held]
         found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
-        if found is not None and not self._has_alarmed(found[0]):
-            gap, replaced = found[0], [held, found[1]]
+        if found is not None and not self._has_alarmed(found[0], held):
+            gap, replaced = found[0], [found[1], held]
         if gap is not None:
             for version in replaced:
                 self._saver.version(version, before_break(gap))
         return as_break(line, gap)
 
-    def _has_alarmed(self, cause: BreakCause) -> bool:
-        """A scheduler whose habits look like an accident must not fill the disk with copies."""
-        last = self.held.last_break if self.held else None
-        return (
-            last is not None
-            and last.cause is cause
-            and any(it.alarms for it in self.saved_copies())
-        )
+    def _has_alarmed(self, cause: BreakCause, held: VersionRow) -> bool:
+        """Whether the last break had this cause, and its copies are enough.
+
+        One `rm -rf` may take many snapshots. And a scheduler whose habits look like an accident
+        must not fill the disk. A copy that is younger than `held` is of an attempt that failed.
+        """
+        last = held.line.last_break
+        if last is None or last.cause is not cause:
+            return False
+        times = [it.taken_at for it in self.saved_copies() if it.alarms]
+        times = [at for at in times if at <= held.taken_at]
+        is_same = any(time.time() - at < SAME_ACCIDENT_SECONDS for at in times)
+        return is_same or len(times) >= MOST_ALARMS
 
     def mark(self, line_of: LineOf) -> Line:
         """Make a new version with the held content (the first of a term); costs one commit.
@@ -553,7 +467,8 @@ class Store:
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
-        if line != self.held and not newer(line.version, held):
+        # Not the whole line: an earlier release has stored ours without its last break.
+        if line.version != held and not newer(line.version, held):
             raise Refused(f"version {line.version} is not newer than {held}, which is held")
         if len(line.version.digest) != 64 or set(line.version.digest) - set("0123456789abcdef"):
             raise Refused(f"version {line.version} has no digest")
@@ -606,8 +521,7 @@ class Store:
         held, new = catalog.version(catalog.live_number), catalog.need(line.version)
         held_stays = continues(line, self.held)
         if held is not None and save_held is not None:
-            is_live = save_live is None and not self.look().dirty
-            held_stays = self._saver.version(held, save_held, is_live=is_live)
+            held_stays = self._saver.version(held, save_held)
         if save_live is not None:
             stay = (new.id, catalog.live_number if held_stays else NOTHING)
             self._saver.live(save_live, others=stay)
@@ -638,9 +552,7 @@ class Store:
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         parts = self._parts
-        wanted = (
-            self._copies.named(source) if isinstance(source, str) else parts.catalog.need(source)
-        )
+        wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
         parts.written.close()
 
         def name(digest: str) -> Line:
@@ -665,7 +577,7 @@ class Store:
         """The held version, and the live files if they have more."""
         catalog, dirty = self._parts.catalog, self.look(exact=True).dirty
         held = catalog.version(catalog.live_number)
-        is_saved = held is not None and self._saver.version(held, how, is_live=not dirty)
+        is_saved = held is not None and self._saver.version(held, how)
         if dirty:
             self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
 
@@ -704,6 +616,32 @@ class Store:
         """By its name or path. Raises StoreError if there is none."""
         with store_errors(name):
             return self._copies.named(name)
+
+    def source_named(self, name: str) -> Version | str:
+        """What `state restore NAME` means: a kept version, or a saved copy. Raises StoreError.
+
+        A warning names the copy, so that wins if both have this name. Not a copy of an earlier
+        release, which held other files than its version, nor one that has lost a file.
+        """
+        kept = {str(one.line.version): one.line.version for one in reversed(self.versions())}
+        with store_errors(name):
+            copies = self.saved_copies()
+            copy = next((one for one in copies if one.is_named(name)), None)
+            if (version := kept.get(name)) and not (copy and self._wins(copy, version)):
+                return version
+        if copy is not None:
+            return copy.name
+        versions, saved = ", ".join(reversed(kept)), ", ".join(one.name for one in copies)
+        raise GoneError(
+            f"{printable(name[:100])} is not kept here; there is: {versions or 'none'};"
+            f" saved copies: {saved or 'none'}"
+        )
+
+    def _wins(self, copy: SavedCopy, version: Version) -> bool:
+        if copy.digest != version.digest:
+            return bool(copy.digest)
+        number = self._parts.catalog.need(version).id
+        return self._copies.holds(copy, self._parts.reader.rows, number)
 
     def forget(self, name: str) -> None:
         """Delete a saved copy. Raises StoreError if there is none of this name."""
