@@ -273,6 +273,7 @@ def on_changed(state: Draft, event: Changed) -> None:
 def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
     state.live = replace(state.live, checked_at=max(state.live.checked_at, event.at))
     if state.writes and state.clean:
+        state.live = replace(state.live, idle=True)
         lag.on_taken(rules, state, event.at)
         state.sent = replace(state.sent, advert_due=state.now)
 

@@ -38,7 +38,7 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
     if not to:
         return
     age, idle = lag.age_ms(state), terms.idle_ms(state)
-    clean = state.writes and state.clean
+    clean = state.writes and state.clean and state.live.idle
     advert = replace(advert, age_ms=age, idle_ms=idle, clean=clean, sent_at=state.now)
     state.do(*[Announce(peer.name, replace(advert, echoes=peer.asked)) for peer in to])
     state.peers = tuple([replace(peer, owed=False) if peer.owed else peer for peer in state.peers])

@@ -107,6 +107,7 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
     look_due = Millis(state.now + rules.interval_ms) if work.full else old.look_due
     looked = state.role is Role.WRITING or not old.touched
     state.live = Live(looked, old.touched, old.due, checked_at=old.checked_at, look_due=look_due)
+    state.live = replace(state.live, idle=old.idle and event.line is None)
     if work.gap is state.provenance.gap:  # Otherwise the break is still to come.
         in_use = event.in_use or not work.full
         provenance.on_all_taken(state, in_use=in_use, new_version=event.line is not None)

@@ -107,6 +107,7 @@ class Live:
     missing: str = ""  # A message if files that once existed are missing or empty.
     other_directory: bool = False  # They are not where `held` was: another disk is mounted.
     checked_at: Millis = LONG_AGO  # Every write before this instant has been noticed.
+    idle: bool = False  # A check after the last new version has found no write.
     look_due: Millis = LONG_AGO  # The next full comparison.
     # Only until the first look of a boot. Changes before this instant are a power cut's.
     cut_before: Millis | None = None
