@@ -21,7 +21,7 @@ UNIT := --numprocesses=4 --dist=worksteal --ignore=tests/e2e --ignore=tests/simu
 
 DEBIAN := e2fsprogs iproute2 nftables openssl procps util-linux
 # File systems and clocks that only `make test-all` tries; an NFS server, and what mounts it.
-MORE := btrfs-progs faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
+MORE := btrfs-progs faketime rsync xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
