@@ -69,9 +69,16 @@ class Disk:
         with contextlib.suppress(OSError):
             (self.path / "filler").unlink()
 
+    def unmount(self) -> None:
+        """`path` is an empty directory then. Nobody may have a file of the disk open."""
+        run("umount", str(self.path))
+
+    def mount(self) -> None:
+        run("mount", "-o", KINDS[self._kind][2], str(self._image), str(self.path))
+
     def replace(self) -> None:
         """A new, empty one in its place; nobody may have a file of the old one open."""
-        run("umount", str(self.path))
+        self.unmount()
         self._image.unlink()
         self._make()
 
@@ -81,11 +88,11 @@ class Disk:
         _discard(self.path)
 
     def _make(self) -> None:
-        megabytes, made, mounted = KINDS[self._kind]
+        megabytes, made, _ = KINDS[self._kind]
         with self._image.open("wb") as image:
             image.truncate(megabytes << 20)
         run(f"mkfs.{self._kind}", *made, str(self._image))
-        run("mount", "-o", mounted, str(self._image), str(self.path))
+        self.mount()
 
     def _fill(self) -> None:
         with (self.path / "filler").open("wb", buffering=0) as filler, contextlib.suppress(OSError):
@@ -109,7 +116,7 @@ def sweep() -> None:
     """Thaw and remove what crashed runs left."""
     for path in RUN.glob(f"{PREFIX}-*-disk*"):
         match = re.match(rf"{PREFIX}-(\d+)\.(\d+)-", path.name)
-        if path.suffix != ".img" and match and started(int(match[1])) != match[2]:
+        if path.suffix != ".img" and match and started(int(match[1])) != int(match[2]):
             _discard(path)
 
 
@@ -119,7 +126,7 @@ def _discard(path: Path) -> None:
             _ioctl(path, FITHAW)
         subprocess.run(["umount", "--lazy", path], capture_output=True, check=False)
     with contextlib.suppress(FileNotFoundError):
-        path.rmdir()
+        shutil.rmtree(path)  # With what was written there while the disk was not mounted.
     image_of(path).unlink(missing_ok=True)
 
 
