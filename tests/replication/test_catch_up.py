@@ -7,7 +7,7 @@ import pytest
 from hadelect.core.versions import Line
 from hadelect.replication.disk import GoneError
 from hadelect.replication.manifest import BLOCK
-from tests.replication.machines import Member, fill, replicate, same, send, tree
+from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
 
 
 @pytest.fixture
@@ -111,7 +111,7 @@ def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, plac
     source, line = Member(place / "source"), held(fetched)
     overwrite(fetched, b"stranger")
     with pytest.raises(GoneError):
-        fetched.store.install(line, "it was written to")
+        fetched.store.install(line, ALARM)
     replicate(source, fetched)
     assert same(source, fetched)
     assert held(fetched) == line

@@ -222,7 +222,8 @@ def test_trying_one_version_removes_no_other(
     for session in range(2):
         for turn in range(12):
             clock[0] += 100
-            contents[write(source, b"%d.%d" % (session, turn))] = files_of(source)
+            taken = write(source, b"%d.%d" % (session, turn))
+            contents[taken] = files_of(source)
         listed = [one.line.version for one in source.store.versions()]
         for version in reversed(listed):
             clock[0] += 100

@@ -15,6 +15,7 @@ from hadelect.core.versions import BreakCause
 from hadelect.core.vocabulary import Term
 from hadelect.replication.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.provenance_file import MARK_FILE
+from hadelect.supervisor.linux import boot_id
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -113,6 +114,7 @@ def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
     def story() -> None:
         home = mount(place / "home")
         place.chmod(0o755)
+        boot_id()  # Loads a codec, which may be out of reach afterwards.
         os.setgid(NOBODY)
         os.setuid(NOBODY)
         _libc.prctl(4, 1, 0, 0, 0)  # PR_SET_DUMPABLE: /proc/self is ours again.

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,10 @@ from hadelect.cli.replication import size
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
+from hadelect.core.versions import continued
+from hadelect.core.vocabulary import Term
+from hadelect.replication.daemon import options_of
+from hadelect.replication.version_store import Store
 from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 
 MIB = 1 << 20
@@ -170,9 +175,9 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
     root = tmp_path / "disk/spool"
     settings = replace(settings, replication=replace(settings.replication, roots=(root,)))
     root.mkdir()
-    async with running(settings, policy) as one:
-        (root / "job").write_bytes(b"job")
-        await done(one, "adopt")
+    (root / "job").write_bytes(b"job")
+    with closing(Store.open(*options_of(settings))) as store:
+        store.adopt(lambda digest: continued(None, Term(1), digest, store.number))
     root.parent.rename(tmp_path / "first")
     shutil.copytree(tmp_path / "first/spool", root)
     (settings.state_dir / "replication/aside/unknown").mkdir()
