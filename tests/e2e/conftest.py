@@ -69,8 +69,20 @@ def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[
 def replicated(build: Callable[[Pool], Lab]) -> Callable[..., Replicas]:
     """Builds a lab whose scheduler keeps jobs: its mode, and configuration besides."""
 
+    def make(mode: str, manner: str = "keeps_jobs", **more: object) -> Replicas:
+        return Replicas(build(Pool(mode, manner=manner)), **more)
+
+    return make
+
+
+@pytest.fixture
+def keyed(replicated: Callable[..., Replicas]) -> Callable[..., Replicas]:
+    """The same with a REPLICATION_KEY_FILE: without one, `check pool` is never OK."""
+
     def make(mode: str, **more: object) -> Replicas:
-        return Replicas(build(Pool(mode, manner="keeps_jobs")), **more)
+        pool = replicated(mode, **more)
+        pool.keyed(b"sixteen bytes at least")
+        return pool
 
     return make
 

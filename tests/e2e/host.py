@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import uuid
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from enum import Enum
@@ -26,6 +27,7 @@ HTTP_PORT = 9460
 ANSWER = 10.0  # Seconds within which a busy member answers.
 END = 30.0  # Seconds within which it ends.
 CONSOLE_SCRIPT = "from hadelect.cli.main import main; main()"
+IN_ANOTHER_BOOT = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
 
 
 class Part(Enum):
@@ -50,6 +52,7 @@ class Host:
         self.stderr: int | None = None  # None: the log, as systemd's journal.
         self.environment: dict[str, str] = {}  # Besides what every service starts with.
         self._services: list[subprocess.Popen[bytes]] = []
+        self._boot_id = home / "boot_id"
         home.mkdir(parents=True)
 
     def __repr__(self) -> str:
@@ -100,6 +103,10 @@ class Host:
         for service in self._services:
             service.kill()
         self.reap()
+
+    def new_boot(self) -> None:
+        """After power_off: what is started from now on sees another boot id."""
+        self._boot_id.write_text(f"{uuid.uuid4()}\n")
 
     def reap(self) -> None:
         """Take note that what was started here has ended."""
@@ -182,7 +189,10 @@ class Host:
         return [*python, *arguments, "--config", str(self.config)]
 
     def inside(self) -> list[str]:
-        return ["nsenter", f"--net={lan.NETNS / self.namespace}"]
+        enter = ["nsenter", f"--net={lan.NETNS / self.namespace}"]
+        if not self._boot_id.exists():
+            return enter
+        return [*enter, "unshare", "--mount", "sh", "-c", IN_ANOTHER_BOOT, str(self._boot_id)]
 
     def cli(self, *arguments: str, within: float = 20.0) -> subprocess.CompletedProcess[str]:
         """Run a command line as an administrator on this host would."""

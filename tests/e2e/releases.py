@@ -7,6 +7,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The release whose files and streams are understood for good.
+WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 
 
 def unpacked(commit: str, into: Path) -> Path:

@@ -9,6 +9,7 @@ import json
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,6 +33,42 @@ class Entry:
     number: int
     term: int
     member: str
+
+
+@dataclass(frozen=True, slots=True)
+class SavedCopy:
+    """A row of `hadelect state list`."""
+
+    host: Host
+    name: str
+    concern: str  # alarm, kept, leftover.
+    path: Path
+
+    @property
+    def files(self) -> Path:
+        """What was at the place of the state."""
+        return self.path / "0.state"
+
+
+def write_scripts(state: Path, count: int) -> None:
+    """Job scripts, one file for each, until there are so many."""
+    (state / "scripts").mkdir(parents=True, exist_ok=True)
+    for number in range(scripts_in(state), count):
+        (state / "scripts" / str(number)).write_text(f"echo job {number}\n")
+
+
+def scripts_in(state: Path) -> int:
+    """How many job scripts are whole there."""
+    whole = 0
+    for script in (state / "scripts").glob("*"):
+        with contextlib.suppress(OSError):
+            whole += script.read_text() == f"echo job {script.name}\n"
+    return whole
+
+
+def delete_content(directory: Path) -> None:
+    """`rm -rf DIRECTORY/*`."""
+    subprocess.run(["rm", "-rf", *directory.iterdir()], check=True)
 
 
 class Ledger:
@@ -84,6 +121,7 @@ class Replicas:
         return {
             **replicating(self.lab.hosts, self.state(host)),
             "NEGOTIATOR_ENVIRONMENT": f"STATE={self.state(host)};LEDGER={self.ledger.path}",
+            **({"REPLICATION_KEY_FILE": self.key(host)} if self.key(host).exists() else {}),
             **self.more,
         }
 
@@ -104,8 +142,7 @@ class Replicas:
         for host in self.lab.hosts:
             self.key(host).write_bytes(key)
             self.key(host).chmod(0o600)
-            settings = {**self.lab.settings(host), **self.settings(host)}
-            host.configure({**settings, "REPLICATION_KEY_FILE": self.key(host)})
+            host.configure({**self.lab.settings(host), **self.settings(host)})
 
     # --- life ----------------------------------------------------------------------------------
 
@@ -117,6 +154,43 @@ class Replicas:
         """Both daemons of each host, as after its boot."""
         self.start(*hosts)
         self.lab.start(*hosts)
+
+    def running(self, scripts: int = 0, leader: Host | None = None) -> Host:
+        """Start all, with a long lease. Returns the leader when all copies have so many scripts."""
+        self.start_all()
+        self.lab.calm(lease=5)
+        found = self.current()
+        if leader is not None and leader is not found:
+            self.lab.led_by(leader)
+            found = self.current()
+        if scripts:
+            self.submit(found, scripts)
+        return found
+
+    def stop_hads(self) -> None:
+        """The scheduler ends where it runs: the standbys first. Replication daemons go on."""
+        leader = self.lab.ran().member
+        for host in sorted(self.lab.hosts, key=lambda host: host.name == leader):
+            if host.up:
+                assert host.end() == 0, host.tail()
+
+    def stop_all(self) -> None:
+        """A clean stop of the whole pool."""
+        self.stop_hads()
+        self.stop(*self.lab.hosts)
+
+    def stop(self, *hosts: Host) -> None:
+        """SIGTERM to the replication daemon alone."""
+        for host in hosts:
+            self._daemon(host).terminate()
+        for host in hosts:
+            assert self._daemon(host).wait(END) == 0, host.tail()
+
+    def power_cut(self, *hosts: Host) -> None:
+        """As power_off, and the next start is in another boot."""
+        self.power_off(*hosts)
+        for host in hosts or self.lab.hosts:
+            host.new_boot()
 
     def kill(self, host: Host) -> None:
         """SIGKILL to the replication daemon alone."""
@@ -164,15 +238,17 @@ class Replicas:
         return str(copy["problem"]) if copy else ""
 
     def current(self, *among: Host, within: float | None = None) -> Host:
-        """Wait until the pool is settled and each of these hosts has a copy that is kept fresh."""
+        """Wait until the pool is settled and each of these hosts has all that was written then."""
         chosen = among or tuple(host for host in self.lab.hosts if host.up)
         leader = self.lab.settled(*among, within=within)
+        since = time.monotonic()
 
         def fresh() -> bool:
+            waited = time.monotonic() - since
             found = self.copies(leader)
             said = [found.get(host.name) for host in chosen]
             return all(
-                c and c["version"] and c["lag_seconds"] < 1 and not c["problem"] for c in said
+                c and c["version"] and c["lag_seconds"] <= waited and not c["problem"] for c in said
             )
 
         bound = self.lab.pool.bound if within is None else within
@@ -189,13 +265,30 @@ class Replicas:
         until(enough, self.lab.pool.bound + jobs * JOB_PERIOD, lambda: f"no job after {before}")
         return self.ledger.taken()
 
-    def asides(self, *hosts: Host) -> list[tuple[Host, str, Path]]:
-        """What these hosts keep aside: where, its name, its path."""
+    def saved(self, *hosts: Host) -> list[SavedCopy]:
+        """The saved copies of these hosts; default: of all."""
         return [
-            (host, aside["name"], Path(aside["path"]))
-            for host in hosts
-            for aside in self.listed(host)["asides"]
+            SavedCopy(host, copy["name"], copy["concern"], Path(copy["path"]))
+            for host in hosts or self.lab.hosts
+            for copy in self.listed(host)["asides"]
         ]
+
+    def alarms(self, *hosts: Host) -> list[SavedCopy]:
+        return [copy for copy in self.saved(*hosts) if copy.concern == "alarm"]
+
+    def submit(self, leader: Host, count: int) -> None:
+        """The running scheduler gets job scripts until it has so many; all hosts have them then."""
+        write_scripts(self.state(leader), count)
+        self.have_scripts(count)
+
+    def have_scripts(self, count: int, *hosts: Host) -> None:
+        """Wait until the live files of these hosts have so many whole scripts; default: of all."""
+
+        def found() -> list[int]:
+            return [scripts_in(self.state(host)) for host in hosts or self.lab.hosts]
+
+        bound = self.lab.pool.bound
+        until(lambda: set(found()) == {count}, bound, lambda: f"not {count} scripts: {found()}")
 
     def listed(self, host: Host) -> dict[str, Any]:
         """`hadelect state list` there."""

@@ -7,6 +7,7 @@ the moment of writing, one O_APPEND write each. In place of the pid, which repea
 namespace, stands a number that no other life of a scheduler has: the instant at which it began.
 """
 
+import mmap
 import os
 import pwd
 import resource
@@ -153,6 +154,26 @@ def take_jobs(tell: Callable[[str, int], None], ended: threading.Event) -> None:
             tell("job", number)
 
 
+def maps_a_file() -> None:
+    """Counts in $STATE/counter through a shared mapping, of which inotify says nothing.
+
+    The number is CLOCK_MONOTONIC in ns, so a copy shows how old it is.
+    """
+    plain()
+    state = Path(os.environ["STATE"])
+    state.mkdir(exist_ok=True)
+    fd = os.open(state / "counter", os.O_RDWR | os.O_CREAT, 0o666)
+    os.ftruncate(fd, mmap.PAGESIZE)
+    mapped = memoryview(mmap.mmap(fd, mmap.PAGESIZE)).cast("Q")
+
+    def count() -> None:
+        while True:
+            mapped[0] = time.monotonic_ns()
+            time.sleep(PERIOD)
+
+    threading.Thread(target=count, daemon=True).start()
+
+
 def fails() -> None:
     """Ends with an error as soon as it is started."""
     sys.exit(1)
@@ -162,7 +183,7 @@ MANNERS: dict[str, Callable[[], None]] = {
     manner.__name__: manner
     for manner in (
         *(plain, changes_uid, double_forks, daemonises, stubborn, slow, fork_bomb, huge),
-        *(writes_to_a_disk, keeps_jobs, fails),
+        *(writes_to_a_disk, keeps_jobs, maps_a_file, fails),
     )
 }
 

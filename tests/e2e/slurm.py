@@ -147,6 +147,10 @@ class Head(Machine):
         self.start()
         until(self.status, 10 + PATIENCE, lambda: f"{self.name} does not answer")
 
+    def scripts(self) -> int:
+        """How many job scripts are in the state on this machine's own disk."""
+        return len(list(self.state.glob("hash.*/job.*/script")))
+
     def next_job(self) -> int:
         """The number after that of the newest job in the state on this machine's own disk."""
         return next_job(self.state / "job_state")
@@ -207,6 +211,10 @@ class Pool:
         """All that slurmctld knows of, with their states."""
         rows = self.node.run("squeue", "--noheader", "--states=all", "--format=%i %T").splitlines()
         return {int(job): state for job, state in (row.split() for row in rows)}
+
+    def script(self, job: int) -> str:
+        """As slurmctld reads it from its state."""
+        return self.node.run("scontrol", "write", "batch_script", str(job), "-")
 
     def replicated(self, job: int, *among: Head) -> None:
         """Wait until a job's number is in the state on the disks of these machines."""

@@ -5,18 +5,12 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.e2e.administrator import typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab, Pool, until
 
 Build = Callable[[Pool], Lab]
-
-
-def typed(host: Host, *words: str, code: int = 0) -> str:
-    """`hadelect WORDS` on this host: what it printed."""
-    done = host.cli(*words, within=90)
-    assert done.returncode == code, done.stdout + done.stderr + host.tail()
-    return done.stdout + done.stderr
 
 
 def kept_by(lab: Lab, holder: Host) -> None:

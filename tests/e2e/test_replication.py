@@ -1,10 +1,9 @@
 """The scheduler's state is there, whole and newest, wherever it starts."""
 
-import shutil
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
+from tests.e2e.administrator import typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, until
@@ -39,14 +38,14 @@ def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
     pool.lab.moved(before)
     pool.current(*pool.lab.peers(leader))
     pool.lost_nothing()
-    assert not pool.asides(*pool.lab.peers(leader))
+    assert not pool.saved(*pool.lab.peers(leader))
     goes_back(pool, *pool.lab.peers(leader))
     pool.lab.never_two()
 
 
 def goes_back(pool: Replicas, *members: Host) -> None:
     """An operator wants what was there before the last jobs; while a scheduler runs he is told how
-    to get it, and when none does he gets it.
+    to get it, and when none does he gets it, on a standby, too.
     """
     leader = pool.current(*members)
     with pool.quiet(*members) as (version, jobs):
@@ -61,21 +60,21 @@ def goes_back(pool: Replicas, *members: Host) -> None:
     for host in (standby, leader):
         assert host.end() == 0
     assert leader.cli("state", "show", version).returncode == 0
-    assert "restore it there" in standby.cli(*wanted).stderr
-    answer = leader.cli(*wanted)
-    assert answer.returncode == 0, answer.stderr
+    assert "undoes this" in typed(standby, *wanted)
     pool.lab.start(*members)
     pool.lab.moved(before, pool.lab.pool.bound)
     # The scheduler may have been frozen between a job and its number in `last`.
     assert pool.found() in {jobs, jobs + 1}, "not what the version held"
     why = "jobs were deleted by mistake"
-    until(lambda: why in leader.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
+    until(lambda: why in standby.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
+    pool.current(*members)
+    assert [copy.concern for copy in pool.saved(*members)] == ["kept", "kept"]
 
 
 @proves("state_leader_cut")
 def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
     """A power cut costs the jobs of the last moment, not more; what the lost machine took alone is
-    kept aside when it is back.
+    saved when it is back.
     """
     pool = replicated(mode)
     pool.start_all()
@@ -94,8 +93,7 @@ def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
 @proves("state_split")
 def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> None:
     """The side that leads in the end goes on with its jobs, on all members; what the other side
-    took meanwhile is kept aside where it was taken, and shown, until an operator forgets it, or
-    goes on with it by putting its files in the place of the newest ones.
+    took meanwhile is saved where it was taken, and listed. An operator can restore or forget it.
     """
     pool = replicated(mode)
     pool.start_all()
@@ -110,35 +108,24 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
     leader = pool.current()
     assert mode == "none" or leader is not old
     pool.everywhere(pool.ledger.taken())
-    kept = [copy for copy in pool.asides(*pool.lab.peers(leader)) if list(copy[2].rglob("jobs"))]
-    assert kept, f"no jobs were kept aside: {pool.asides(*pool.lab.hosts)}"
-    host, aside, path = kept[0]
+    kept = [copy for copy in pool.saved(*pool.lab.peers(leader)) if (copy.files / "jobs").exists()]
+    assert kept, f"no jobs were saved: {pool.saved()}"
+    copy = kept[0]
+    host, jobs = copy.host, len((copy.files / "jobs").read_text().split())
     for name in ("hadelect_replica_conflicts_total", "hadelect_replica_asides"):
         until(partial(host.metric, name), PATIENCE, lambda: "it is not counted")
-    assert "what was here is kept in" in host.cli("history").stdout
-    assert "aside" in leader.cli("check", "pool").stdout
+    assert copy.name in typed(host, "history")
     if mode == "none":
         before = pool.lab.ran()
-        goes_on_with(pool, leader, next(path.rglob("jobs")).parent)
+        pool.stop_hads()
+        typed(host, "state", "restore", copy.name, "--reason", "these jobs matter more")
+        pool.lab.start()
         pool.lab.moved(before, pool.lab.pool.bound)
-        assert pool.found() == len((path / "0.state/jobs").read_text().split())
-    assert host.cli("state", "forget", aside, "--reason", "looked at").returncode == 0
-    assert aside not in [name for _, name, _ in pool.asides(host)]
+        assert pool.found() == jobs
+    typed(host, "state", "forget", copy.name, "--reason", "looked at")
+    assert copy not in pool.saved(host)
     if mode == "majority":
         pool.lab.never_two()
-
-
-def goes_on_with(pool: Replicas, leader: Host, files: Path) -> None:
-    """An operator prefers these. While he puts them where the newest were no scheduler runs, and no
-    replication daemon, which would take missing files for a damage that it can repair.
-    """
-    for host in (*pool.lab.peers(leader), leader):
-        assert host.end() == 0
-    pool.kill(leader)
-    shutil.rmtree(pool.state(leader))
-    shutil.copytree(files, pool.state(leader))
-    pool.start_all(leader)
-    pool.lab.start(*pool.lab.peers(leader))
 
 
 @proves("replication_daemon_killed")

@@ -47,7 +47,7 @@ def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
     assert "its disk burnt" in refusing.cli("history").stdout
     pool.start_all(leader)
     pool.current()
-    assert pool.asides(leader), "what it alone had is kept"
+    assert pool.saved(leader), "what it alone had is kept"
     pool.lab.never_two()
 
 

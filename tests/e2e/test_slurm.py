@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests.e2e import slurm
+from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
 from tests.e2e.lab import PATIENCE, STORY, until
+from tests.e2e.replicas import delete_content
 from tests.e2e.slurm import Pool
 
 HELD = ("--hold", "--wrap=true")
@@ -112,3 +114,67 @@ def test_a_mistake_in_slurm_conf(pool: Pool) -> None:
     )
     assert set(pool.jobs()) == jobs
     assert pool.leader() is leader
+
+
+def have_scripts(pool: Pool, count: int) -> None:
+    def found() -> list[int]:
+        return [head.scripts() for head in pool.heads]
+
+    until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
+
+
+@pytest.mark.slow
+def test_a_deleted_queue_comes_back(pool: Pool) -> None:
+    """`rm -rf StateSaveLocation/*` on the leader, and slurmctld writes on. The command that
+    `status` names brings all jobs back, with their scripts.
+    """
+    pool.boot()
+    leader = pool.leader()
+    standbys = [head for head in pool.heads if head is not leader]
+    jobs = pool.submit(30, "--hold", "--wrap=echo precious")
+    pool.replicated(max(jobs), *pool.heads)
+    delete_content(leader.state)
+    pool.submit(1, *HELD)
+    text = not_ok(leader, leader.name, "state restore", "state forget")
+    for head in (*standbys, leader):
+        assert head.end(60) == 0
+    typed(leader, *command_in(text, "state restore"))
+    for head in pool.heads:
+        head.start()
+    pool.leader()
+    assert set(pool.jobs()) == set(jobs)
+    assert all("echo precious" in pool.script(job) for job in jobs)
+    have_scripts(pool, len(jobs))
+    for head in pool.heads:
+        typed(head, *command_in(warning(head, head.name, "state forget"), "state forget"))
+    all_ok(pool.heads)
+
+
+@pytest.mark.slow
+def test_everyday_work_alarms_nobody(pool: Pool) -> None:
+    """A queue of 100 jobs is cancelled and purged, the leader hands over, and slurmctld is shut
+    down in a pause: no copy is saved.
+    """
+    for machine in (*pool.heads, pool.node):
+        with (machine.home / "slurm" / "pool.conf").open("a") as conf:
+            conf.write("MinJobAge=2\n")
+    pool.boot()
+    leader = pool.leader()
+    jobs = pool.submit(100, *HELD)
+    have_scripts(pool, 100)
+    pool.node.run("scancel", *map(str, jobs))
+    until(lambda: not leader.scripts(), 120 + PATIENCE, lambda: "slurmctld purges nothing")
+    have_scripts(pool, 0)
+    jobs = pool.submit(3, *HELD)
+    typed(leader, "handover", "--wait", "30", "--reason", "kernel upgrade")
+    leader = pool.leader()
+    jobs += pool.submit(3, *HELD)
+    typed(leader, "pause", "--reason", "a new slurmctld")
+    leader.run("scontrol", "shutdown", "slurmctld")
+    until(lambda: not leader.controllees(), 20 + PATIENCE, lambda: "slurmctld does not end")
+    typed(leader, "resume")
+    pool.leader()
+    assert set(pool.jobs()) == set(jobs)
+    have_scripts(pool, len(jobs))
+    all_ok(pool.heads)
+    assert [head.metric("hadelect_replica_asides") for head in pool.heads] == [0, 0, 0]

@@ -3,14 +3,16 @@
 python -m pytest tests/e2e/test_upgrade.py
 """
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from tests.e2e.administrator import typed
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, Pool, until
-from tests.e2e.releases import RELEASED, ROOT, unpacked
+from tests.e2e.releases import RELEASED, ROOT, WITHOUT_PROVENANCE, unpacked
 from tests.e2e.test_log import Log, lag, whole
 
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
@@ -54,18 +56,26 @@ class Site:
 
         until(healthy, self.lab.pool.bound, lambda: host.cli("status").stdout)
 
+    def is_quiet(self) -> None:
+        """No member has saved a copy, and `status` is OK on each."""
+        for host in self.lab.hosts:
+            listed = host.cli("state", "list", "--format", "json")
+            assert json.loads(listed.stdout)["asides"] == []
+            typed(host, "status")
+
 
 @pytest.mark.full
 @pytest.mark.slow
+@pytest.mark.parametrize("release", [RELEASED, WITHOUT_PROVENANCE])
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
-    build: Callable[[Pool], Lab], tmp_path: Path, way: str
+    build: Callable[[Pool], Lab], tmp_path: Path, way: str, release: str
 ) -> None:
-    """From the last release to this one, or back, standbys first: the scheduler moves once, when
+    """From an earlier release to this one, or back, standbys first: the scheduler moves once, when
     the leader is stopped, and no line of its state is missing or given twice. What either release
-    stored is read.
+    stored is read, and nothing looks like an accident: no copy is saved.
     """
-    releases = [unpacked(RELEASED, tmp_path / "released"), ROOT]
+    releases = [unpacked(release, tmp_path / "released"), ROOT]
     before, after = releases if way == "upgraded" else reversed(releases)
     site = Site(build(Pool("majority")))
     lab, log = site.lab, site.log
@@ -83,12 +93,35 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     assert not log.lost()
     whole(log, site.current())
     lab.never_two()
+    site.is_quiet()
     for host in lab.hosts:
         told = host.cli("history")
         assert "damaged" not in told.stderr
         assert told.stdout.count("PASSIVE (was PRE)") >= 2, told.stdout
         replayed = host.cli("replay", within=60)
         assert replayed.returncode == 0, replayed.stdout[-2000:] + replayed.stderr
+
+
+@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.parametrize("release", [RELEASED, WITHOUT_PROVENANCE])
+def test_a_second_upgrade_follows_a_way_back(
+    build: Callable[[Pool], Lab], tmp_path: Path, release: str
+) -> None:
+    """The records on the disks are out of date then, for the earlier release has led since."""
+    earlier = unpacked(release, tmp_path / "released")
+    site = Site(build(Pool("majority")))
+    for host in site.lab.hosts:
+        site.start(host)
+    site.lab.calm()
+    for code in (earlier, ROOT):
+        leader = site.current()
+        for host in (*site.lab.peers(leader), leader):
+            site.install(host, code)
+    assert not site.log.lost()
+    whole(site.log, site.current())
+    site.is_quiet()
+    site.lab.never_two()
 
 
 def changes_to(lab: Lab, host: Host, release: Path) -> None:

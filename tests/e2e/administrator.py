@@ -1,0 +1,71 @@
+"""What an administrator types and reads. A failed story shows all of it, in order."""
+
+import re
+import shlex
+import sys
+import time
+from collections.abc import Sequence
+
+from tests.e2e.host import Host
+from tests.e2e.lab import STARTS, until
+
+
+def typed(host: Host, *words: str, code: int = 0) -> str:
+    """`hadelect WORDS` on this host must end with this code. Returns what it printed."""
+    began = time.monotonic()
+    done = host.cli(*words, within=90)
+    printed = done.stdout + done.stderr
+    took = time.monotonic() - began
+    sys.stdout.write(f"{host}$ hadelect {shlex.join(words)}  # {took:.1f} s\n{printed}")
+    assert done.returncode == code, printed + host.tail()
+    return printed
+
+
+def one_line(text: str) -> str:
+    return " ".join(text.split())
+
+
+def command_in(text: str, beginning: str) -> list[str]:
+    """The first command in this text that begins so, as it is typed after `hadelect`."""
+    found = re.search(f"`hadelect ({re.escape(beginning)}[^`]*)`", one_line(text))
+    assert found, f"no `hadelect {beginning}` in: {text}"
+    return shlex.split(found[1])
+
+
+def warnings(host: Host) -> list[str]:
+    """What `status` says of each member's copy, read from the web page: that starts no process."""
+    view = host.status()
+    if view is None:
+        return ["it does not answer"]
+    copies = [(row["member"], row["replica"]) for row in view["members"] if row["replica"]]
+    said = [(name, text) for name, copy in copies for text in (copy["problem"], *copy["warnings"])]
+    return [f"{name}: {text}" for name, text in said if text]
+
+
+def warning(host: Host, *parts: str) -> str:
+    """Wait until `status` on this host has a warning with all of these parts."""
+
+    def found() -> str | None:
+        return next((text for text in warnings(host) if all(part in text for part in parts)), None)
+
+    return until(found, STARTS, lambda: f"{host} does not warn of {parts}: {warnings(host)}")
+
+
+def not_ok(host: Host, *parts: str) -> str:
+    """Wait until `status` and `check pool` on this host both say this. Returns the warning."""
+    text = warning(host, *parts)
+    for question in (("status",), ("check", "pool")):
+        printed = one_line(typed(host, *question, code=1))
+        assert all(part in printed for part in parts), printed
+    return text
+
+
+def all_ok(hosts: Sequence[Host]) -> None:
+    """Wait until no host warns of anything, and `status` and `check pool` on the first agree."""
+
+    def quiet() -> bool:
+        return not any(warnings(host) for host in hosts)
+
+    until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
+    typed(hosts[0], "status")
+    typed(hosts[0], "check", "pool")

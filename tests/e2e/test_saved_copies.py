@@ -1,0 +1,239 @@
+"""State that is replaced and not continued is saved first, and one command brings it back."""
+
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning, warnings
+from tests.e2e.faults import proves
+from tests.e2e.host import Host, Part
+from tests.e2e.lab import STARTS, until
+from tests.e2e.replicas import Replicas, delete_content, scripts_in
+
+Replicated = Callable[..., Replicas]
+BOTH_COMMANDS = ("hadelect state restore", "hadelect state forget")
+LEFTOVERS = 3  # That a member keeps.
+
+
+def alarm_of(host: Host) -> str:
+    """Wait until this host warns of a saved copy of its own."""
+    return warning(host, host.name, *BOTH_COMMANDS)
+
+
+def forget_alarms(hosts: list[Host]) -> None:
+    """On each member, by the commands that its own warnings name."""
+    for host in hosts:
+        alarm_of(host)
+        for text in warnings(host):
+            if host.name in text and BOTH_COMMANDS[1] in text:
+                typed(host, *command_in(text, "state forget"))
+
+
+@pytest.mark.quick
+@proves("state_emptied")
+def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str) -> None:
+    """The scheduler writes on, so the loss reaches all members. Each saves the state before, and
+    says so. The printed commands bring it back, undo that, and end the alarm.
+    """
+    pool = keyed(mode)
+    leader = pool.running(scripts=40)
+    standby, known = pool.lab.peers(leader)[0], pool.grown()
+    pool.everywhere(known)
+    delete_content(pool.state(leader))
+    alarms = {host: alarm_of(host) for host in pool.lab.hosts}
+    not_ok(standby, *BOTH_COMMANDS)
+    pool.stop_hads()
+    answer = typed(standby, *command_in(alarms[standby], "state restore"))
+    pool.have_scripts(40, standby)
+    answer = typed(standby, *command_in(answer, "state restore"))
+    pool.have_scripts(0, standby)
+    typed(standby, *command_in(answer, "state restore"))
+    pool.lab.start()
+    pool.current()
+    pool.lost_at_most(0, known)
+    pool.have_scripts(40)
+    forget_alarms(pool.lab.hosts)
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+def end_scheduler(leader: Host) -> None:
+    """In a pause, by hand."""
+    leader.kill(Part.CONTROLLEE)
+
+    def ended() -> bool:
+        view = leader.status() or {"members": []}
+        (me,) = [row for row in view["members"] if row["member"] == leader.name]
+        return me["controllee"]["state"] != "running"
+
+    until(ended, STARTS, leader.tail)
+
+
+@proves("state_edited")
+def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: str) -> None:
+    """The next scheduler starts on the edited files. Each member has saved those before, once."""
+    pool = keyed(mode)
+    leader = pool.running(scripts=10)
+    typed(leader, "pause", "--reason", "two jobs crash the scheduler")
+    end_scheduler(leader)
+    pool.everywhere(pool.jobs(leader))
+    for left in (9, 8):
+        (pool.state(leader) / "scripts" / str(left)).unlink()
+        pool.have_scripts(left)
+    before = pool.lab.ran()
+    typed(leader, "resume")
+    pool.lab.moved(before)
+    pool.current()
+    pool.lost_nothing()
+    pool.have_scripts(8)
+    for host in pool.lab.hosts:
+        not_ok(host, host.name, *BOTH_COMMANDS)
+    assert [scripts_in(copy.files) for copy in pool.saved()] == [10, 10, 10]
+
+    typed(leader, "pause", "--reason", "they were the wrong two")
+    end_scheduler(leader)
+    typed(leader, *command_in(alarm_of(leader), "state restore"))
+    before = pool.lab.ran()
+    typed(leader, "resume")
+    pool.lab.moved(before)
+    pool.have_scripts(10)
+    forget_alarms(pool.lab.hosts)
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+def backed_up(pool: Replicas) -> tuple[Host, Path]:
+    """The leader has 20 scripts, and a backup of the time when it had 10."""
+    leader = pool.running(scripts=10)
+    with pool.quiet():
+        backup = shutil.copytree(pool.state(leader), leader.home / "backup")
+    pool.submit(leader, 20)
+    pool.everywhere(pool.grown(20))
+    return leader, backup
+
+
+def rsync(backup: Path, state: Path) -> None:
+    subprocess.run(["rsync", "-a", "--delete", f"{backup}/", state], check=True)
+
+
+needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
+
+
+def comes_back(pool: Replicas, standby: Host, known: int) -> None:
+    """All members have saved the 20 scripts, and the printed command brings them back."""
+    pool.have_scripts(10)
+    alarms = {host: alarm_of(host) for host in pool.lab.hosts}
+    not_ok(standby, *BOTH_COMMANDS)
+    pool.stop_hads()
+    typed(standby, *command_in(alarms[standby], "state restore"))
+    pool.lab.start()
+    pool.current()
+    pool.have_scripts(20)
+    pool.lost_at_most(0, known)
+    pool.lab.never_two()
+
+
+@needs_rsync
+@proves("state_rolled_back", mode="majority")
+@pytest.mark.parametrize("stopped", ["the HADs", "all daemons"])
+def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: str) -> None:
+    """It is taken, and what it replaces is saved on every member."""
+    pool = keyed("majority")
+    leader, backup = backed_up(pool)
+    pool.stop_hads()
+    known = pool.jobs(leader)
+    if stopped == "all daemons":
+        pool.stop(*pool.lab.hosts)
+    rsync(backup, pool.state(leader))
+    if stopped == "all daemons":
+        pool.start()
+    pool.lab.start()
+    pool.current()
+    assert pool.found() < known
+    comes_back(pool, pool.lab.peers(leader)[0], known)
+
+
+@needs_rsync
+@proves("state_rolled_back", mode="majority")
+def test_a_backup_is_copied_over_a_running_leader(keyed: Replicated) -> None:
+    """The older times of its files give it away."""
+    pool = keyed("majority")
+    leader, backup = backed_up(pool)
+    known = min(pool.jobs(host) for host in pool.lab.hosts)
+    rsync(backup, pool.state(leader))
+    comes_back(pool, pool.lab.peers(leader)[0], known)
+
+
+@proves("no_room_to_save")
+def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) -> None:
+    """A standby whose HAD_STATE_DIR is on a small disk keeps the good state, until an operator
+    gives it up by the command that `status` names.
+    """
+    pool = keyed(mode)
+    leader, _, small = pool.lab.hosts
+    settings = {**pool.lab.settings(small), **pool.settings(small)}
+    small.configure({**settings, "HAD_STATE_DIR": pool.lab.disk().state})
+    pool.running(scripts=40, leader=leader)
+    delete_content(pool.state(leader))
+    text = not_ok(leader, small.name, "cannot be saved", "--accept-unsaved")
+    assert scripts_in(pool.state(small)) == 40
+    typed(small, *command_in(text, "state accept"))
+    pool.have_scripts(0)
+    pool.current()
+    assert not pool.saved(small)
+    pool.lab.never_two()
+
+
+def daemon_killed(pool: Replicas, leader: Host) -> None:
+    before = pool.lab.ran()
+    leader.kill(Part.DAEMON)
+    pool.lab.moved(before)
+
+
+def machine_lost(pool: Replicas, leader: Host) -> None:
+    before = pool.lab.ran()
+    pool.power_cut(leader)
+    pool.lab.moved(before)
+    pool.start_all(leader)
+
+
+def cable_pulled(pool: Replicas, leader: Host) -> None:
+    before = pool.lab.ran()
+    leader.net.cut(leader.number)
+    pool.lab.moved(before)
+    leader.net.mend(leader.number)
+
+
+def handed_over(_: Replicas, leader: Host) -> None:
+    typed(leader, "handover", "--reason", "maintenance")
+
+
+def pool_restarted(pool: Replicas, _: Host) -> None:
+    pool.stop_all()
+    pool.start_all()
+
+
+@pytest.mark.slow
+@proves("ordinary_failovers")
+def test_ordinary_failovers_alarm_nobody(keyed: Replicated, mode: str) -> None:
+    """One member leads and loses its place, again and again, in five ways. What it leaves behind
+    does not pile up.
+    """
+    pool = keyed(mode)
+    host = pool.running(scripts=10)
+    ways = [daemon_killed, machine_lost, handed_over, pool_restarted]
+    for fail in (*ways, *[cable_pulled] * (LEFTOVERS + 1)):
+        pool.lab.led_by(host)
+        pool.grown()
+        fail(pool, host)
+        pool.current()
+        pool.everywhere(pool.grown())
+        assert {copy.concern for copy in pool.saved()} <= {"leftover"}, fail.__name__
+    assert max(len(pool.saved(member)) for member in pool.lab.hosts) <= LEFTOVERS
+    pool.have_scripts(10)
+    all_ok(pool.lab.hosts)
+    if mode == "majority":
+        pool.lab.never_two()

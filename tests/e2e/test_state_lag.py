@@ -1,0 +1,61 @@
+"""The lag is never too short, and it is 0 where nothing can be lost."""
+
+import sys
+import time
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.administrator import one_line, typed
+from tests.e2e.faults import proves
+from tests.e2e.lab import until
+from tests.e2e.replicas import Replicas, write_scripts
+from tests.e2e.test_log import ON_ITS_WAY_NS, lag
+
+Replicated = Callable[..., Replicas]
+
+
+@pytest.mark.quick
+@proves("idle_pool")
+def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str) -> None:
+    """The scheduler writes nothing. One member's replication daemon has not been started yet."""
+    pool = keyed(mode, manner="plain")
+    *two, late = pool.lab.hosts
+    for host in two:
+        write_scripts(pool.state(host), 3)
+    pool.start_all(*two)
+    pool.lab.start(late)
+    leader = pool.lab.calm(*two, lease=5)
+    lines = typed(leader, "status", code=1).splitlines()
+    (row,) = [line for line in lines if line.startswith(late.name)]
+    assert " none NO " in one_line(row), "STATE, with no lag, and FIT"
+    pool.start(late)
+
+    def equal() -> bool:
+        copies = pool.copies(leader).values()
+        return [copy and copy["lag_seconds"] for copy in copies] == [0, 0, 0]
+
+    until(equal, pool.lab.pool.bound, lambda: f"{pool.copies(leader)}")
+    pool.have_scripts(3)
+
+
+@proves("mapped_writes", mode="majority")
+def test_writes_through_a_mapping_are_copied_and_counted(keyed: Replicated) -> None:
+    """The scheduler writes the time into a mapped file. A standby's copy goes on, and it is never
+    older than the lag says.
+    """
+    pool = keyed("majority", manner="maps_a_file")
+    pool.start_all()
+    standby = pool.lab.peers(pool.lab.calm())[0]
+    counter = pool.state(standby) / "counter"
+    until(counter.exists, pool.lab.pool.bound, standby.tail)
+    seen: set[int] = set()
+
+    def went_on() -> bool:
+        asked, shown = time.monotonic_ns(), lag(standby)
+        written = int.from_bytes(counter.read_bytes()[:8], sys.byteorder)
+        assert not written or asked - written <= shown * 1e9 + ON_ITS_WAY_NS
+        seen.add(written)
+        return len(seen) > 8
+
+    until(went_on, 10 + pool.lab.pool.bound, lambda: f"the copy stands still: {seen}")

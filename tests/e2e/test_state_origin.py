@@ -1,0 +1,226 @@
+"""Only what our own scheduler wrote continues the state."""
+
+import os
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.replication.provenance import RECENT_MS
+from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
+from tests.e2e.disks import Disk
+from tests.e2e.faults import proves
+from tests.e2e.host import Host
+from tests.e2e.lab import STARTS, until
+from tests.e2e.replicas import Replicas, scripts_in, write_scripts
+
+Replicated = Callable[..., Replicas]
+
+
+def adopt(host: Host) -> str:
+    """A daemon that has just started asks for a moment. Returns the answer."""
+
+    def adopted() -> str | None:
+        done = host.cli("state", "adopt", "--reason", "these are the right files")
+        early = "try again" in done.stderr or "no replication daemon answers" in done.stderr
+        assert early or done.returncode == 0, done.stderr
+        return None if early else done.stdout + done.stderr
+
+    return until(adopted, STARTS, host.tail)
+
+
+@pytest.mark.quick
+@proves("standby_damaged")
+def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
+    """The pool is stopped, and a standby has damaged job scripts. It leads next, on whole ones."""
+    pool = keyed(mode)
+    leader = pool.running(scripts=10)
+    damaged, other = pool.lab.peers(leader)
+    pool.stop_all()
+    (pool.state(damaged) / "scripts/3").unlink()
+    (pool.state(damaged) / "scripts/4").write_text("nonsense")
+    pool.start()
+    pool.lab.start(damaged, other)
+    pool.lab.led_by(damaged)
+    pool.lost_nothing()
+    pool.have_scripts(10)
+    (copy,) = pool.saved(damaged)
+    assert scripts_in(copy.files) == 8
+    warning(other, damaged.name, f"state forget {copy.name}")
+    pool.lab.never_two()
+
+
+def empty_scripts(state: Path, numbers: range) -> None:
+    """As ext4 leaves files that were not synced: with name and time, without content."""
+    for number in numbers:
+        script = state / "scripts" / str(number)
+        before = script.stat()
+        script.write_text("")
+        os.utime(script, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+@proves("power_cut_empties")
+def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mode: str) -> None:
+    """All machines lose power, and the leader's last scripts are empty. Nobody has to act."""
+    pool = keyed(mode)
+    leader = pool.running(scripts=30)
+    before, known = pool.lab.ran(), pool.grown()
+    pool.everywhere(known)
+    pool.power_cut()
+    empty_scripts(pool.state(leader), range(20, 30))
+    pool.start_all()
+    pool.lab.moved(before, pool.lab.pool.bound)
+    pool.current()
+    pool.lost_at_most(0, known)
+    pool.have_scripts(30)
+    saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
+    assert saved == [(leader, "leftover", 20)]
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+@pytest.mark.slow
+@proves("power_cut_old_version", mode="majority")
+def test_the_files_win_over_an_old_version(keyed: Replicated) -> None:
+    """The leader's replication daemon was stopped long before the power cut. The scheduler goes on
+    with its own files, the emptied ones are filled again, and the old version is saved.
+    """
+    pool = keyed("majority")
+    leader = pool.running(scripts=30)
+    pool.stop(leader)
+    time.sleep(RECENT_MS / 1000 + 3)
+    write_scripts(pool.state(leader), 40)
+    before = pool.lab.ran()
+    pool.power_cut()
+    empty_scripts(pool.state(leader), range(20, 30))
+    pool.start_all()
+    pool.lab.moved(before, pool.lab.pool.bound)
+    pool.current()
+    pool.lost_nothing()
+    pool.have_scripts(40)
+    not_ok(leader, "power cut", "state restore", "state forget")
+    assert {scripts_in(copy.files) for copy in pool.alarms()} == {30}
+    pool.lab.never_two()
+
+
+def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
+    """The last leader boots without its disk, leads again, and goes from 10 scripts to 20."""
+    host, disk = pool.lab[0], pool.lab.disk()
+    pool.on_disk(host, disk.path)
+    pool.running(scripts=10, leader=host)
+    pool.stop_all()
+    disk.unmount()
+    pool.state(host).mkdir()  # As the scheduler's package made it.
+    pool.start_all()
+    pool.current()
+    pool.lost_nothing()
+    pool.lab.led_by(host)
+    pool.have_scripts(10)
+    pool.submit(host, 20)
+    return host, disk
+
+
+@proves("state_disk_missing")
+def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode: str) -> None:
+    """Both directories get the newest version. The old files of the disk are saved."""
+    pool = keyed(mode)
+    host, disk = without_its_disk(pool)
+    not_ok(pool.lab[1], host.name, "another directory", "--accept-directory")
+    pool.stop_all()
+    disk.mount()
+    assert scripts_in(pool.state(host)) == 10
+    pool.start_all()
+    pool.current()
+    pool.lost_nothing()
+    pool.have_scripts(20)
+    (copy,) = pool.alarms()  # Nothing proves what is on a disk that was away.
+    assert (copy.host, scripts_in(copy.files)) == (host, 10)
+    typed(host, *command_in(warning(host, copy.name), "state forget"))
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+@proves("state_disk_missing", mode="majority")
+def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
+    """By the command that the warning names; it holds after a restart, too."""
+    pool = keyed("majority")
+    host, _ = without_its_disk(pool)
+    typed(host, *command_in(warning(host, "another directory"), "state accept"))
+    all_ok(pool.lab.hosts)
+    pool.stop_all()
+    pool.start_all()
+    pool.current()
+    pool.lost_nothing()
+    pool.have_scripts(20)
+    all_ok(pool.lab.hosts)
+
+
+@proves("state_adopted")
+def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
+    """Not while a scheduler runs. In a stopped pool it becomes the state of all members, what it
+    replaces is saved on each, and nobody is alarmed.
+    """
+    pool = keyed(mode)
+    leader = pool.running(scripts=10)
+    standby = pool.lab.peers(leader)[1]
+    with pool.quiet() as (_, jobs):
+        backup = shutil.copytree(pool.state(leader), standby.home / "backup")
+    pool.submit(leader, 20)
+    for host in (leader, standby):
+        assert "stop the HADs" in typed(host, "state", "adopt", "--reason", "a backup", code=1)
+    pool.stop_hads()
+    pool.lose_live(standby)
+    shutil.copytree(backup, pool.state(standby))
+    command_in(adopt(standby), "state restore")
+    pool.lab.start()
+    pool.current()
+    assert pool.found() in {jobs, jobs + 1}
+    pool.have_scripts(10)
+    saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
+    assert saved == [(host, "kept", 20) for host in pool.lab.hosts]
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+@proves("first_start")
+def test_files_are_adopted_before_the_first_start(keyed: Replicated, mode: str) -> None:
+    """The members have different files. Those of the last in HAD_LIST are adopted: no alarm."""
+    pool = keyed(mode)
+    first, _, last = pool.lab.hosts
+    write_scripts(pool.state(first), 5)
+    (pool.state(first) / "notes").write_text("only here")
+    write_scripts(pool.state(last), 20)
+    pool.start()
+    adopt(last)
+    pool.lab.start()
+    pool.current()
+    pool.have_scripts(20)
+    saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
+    assert saved == [(first, "kept", 5)]
+    all_ok(pool.lab.hosts)
+
+
+@proves("first_start", mode="majority")
+def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Replicated) -> None:
+    """The first leader's files win. The member that had others says so, and can bring them back;
+    the member that had the same says nothing.
+    """
+    pool = keyed("majority", manner="plain")
+    first, second, last = pool.lab.hosts
+    write_scripts(pool.state(first), 5)
+    shutil.copytree(pool.state(first), pool.state(second))
+    write_scripts(pool.state(last), 20)
+    pool.start()
+    pool.lab.start(first, second)
+    pool.lab.calm(lease=5)
+    pool.lab.start(last)
+    pool.have_scripts(5)
+    text = not_ok(first, last.name, "state restore", "state forget")
+    assert [(copy.host, scripts_in(copy.files)) for copy in pool.saved()] == [(last, 20)]
+    pool.stop_hads()
+    typed(last, *command_in(text, "state restore"))
+    pool.lab.start()
+    pool.lab.settled()
+    pool.have_scripts(20)
