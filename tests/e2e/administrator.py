@@ -60,12 +60,17 @@ def not_ok(host: Host, *parts: str) -> str:
     return text
 
 
-def all_ok(hosts: Sequence[Host]) -> None:
-    """Wait until no host warns of anything, and `status` and `check pool` on the first agree."""
+def status_ok(hosts: Sequence[Host]) -> None:
+    """Wait until no host warns of a copy; `status` on the first must be OK then."""
 
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)
 
     until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
     typed(hosts[0], "status")
+
+
+def all_ok(hosts: Sequence[Host]) -> None:
+    """The same, and `check pool` agrees."""
+    status_ok(hosts)
     typed(hosts[0], "check", "pool")

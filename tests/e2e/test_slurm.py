@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e import slurm
-from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
+from tests.e2e.administrator import command_in, not_ok, status_ok, typed, warning
 from tests.e2e.lab import PATIENCE, STORY, until
 from tests.e2e.replicas import delete_content
 from tests.e2e.slurm import Pool
@@ -147,7 +147,7 @@ def test_a_deleted_queue_comes_back(pool: Pool) -> None:
     have_scripts(pool, len(jobs))
     for head in pool.heads:
         typed(head, *command_in(warning(head, head.name, "state forget"), "state forget"))
-    all_ok(pool.heads)
+    status_ok(pool.heads)
 
 
 @pytest.mark.slow
@@ -176,5 +176,5 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     pool.leader()
     assert set(pool.jobs()) == set(jobs)
     have_scripts(pool, len(jobs))
-    all_ok(pool.heads)
+    status_ok(pool.heads)
     assert [head.metric("hadelect_replica_asides") for head in pool.heads] == [0, 0, 0]

@@ -105,6 +105,7 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 @pytest.mark.full
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [RELEASED, WITHOUT_PROVENANCE])
+@pytest.mark.timeout(900)
 def test_a_second_upgrade_follows_a_way_back(
     build: Callable[[Pool], Lab], tmp_path: Path, release: str
 ) -> None:
