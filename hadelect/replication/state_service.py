@@ -163,9 +163,9 @@ class StateView:
 
 def saved_copy_warning(copy: SavedCopy) -> str:
     return (
-        f"saved copy {copy.name} may hold what the state has lost ({copy.because}): on this member,"
-        f" stop the scheduler and run `hadelect state restore {copy.name} --reason WHY`, or run"
-        f" `hadelect state forget {copy.name}`"
+        f"saved copy {copy.name} may hold what the state has lost ({copy.because}). To bring it"
+        f" back, stop all HADs and run `hadelect state restore {copy.name} --reason WHY` on this"
+        f" member; `hadelect state forget {copy.name}` there deletes it and ends this warning"
     )
 
 

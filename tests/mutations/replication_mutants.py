@@ -16,8 +16,8 @@ REPLICATION = (
     Mutant(
         "a line that lost is not saved",
         "core/replication/saving.py",
-        "    if contains(line, held) or (cause",
-        "    if line or (cause",
+        "    if contains(line, held) or (is_adopted",
+        "    if line or (is_adopted",
         "what one side of a split brain wrote is nowhere any more",
         test(
             "core/replication/test_saving.py::test_the_last_seconds_before_a_failover_alarm_nobody"

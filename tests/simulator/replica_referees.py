@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 LAG_SLACK_MS = 1_300  # Noticing a write, a report each second.
 SILENT_MS = 3_500  # A peer whose machine was lost is believed for so long.
 NOTICED_MS = 5_000  # A daemon that works has seen by then that its controllee has ended.
-ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START)
+ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.EDITED)
 LATE_MS = 1_000  # HAD's word of a start reaches a daemon that lives.
 
 
@@ -94,7 +94,7 @@ class ReplicaReferees:
         taken_here = new.line.store == store.catalog.number and new != store.catalog.received
         if store.held is not None and store.is_whole(old):
             self._check_saved(name, old, new)
-            meant = last is not None and last.cause in {*ON_PURPOSE, BreakCause.EDITED}
+            meant = last is not None and last.cause in ON_PURPOSE
             is_image = new.content in self.contents.crash_images and new.content != old
             if taken_here and is_image and not (meant or seen.consent):
                 self.broken(f"{name} takes a crash image as {new.line.version}")

@@ -87,7 +87,8 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
     """Whether the last leader wrote to our own live files."""
     if not state.shares_with:
         return False
-    return rules.leader_of(lines.last_term(state)) in (rules.me, *state.shares_with)
+    leader = rules.leader_of(lines.last_term(state))
+    return leader == rules.me or leader in state.shares_with
 
 
 def follows_idle_leader(state: State) -> bool:

@@ -72,7 +72,9 @@ def of_live(state: State, line: Line) -> Save | None:
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
         return Save(because, concern, lag.parted_ms(state, line))
     if state.live.other_directory:
-        return Save(f"another directory with these files was in the place of {mine}", Concern.ALARM)
+        return Save(
+            "these files were on another disk, and may be older than the state", Concern.ALARM
+        )
     if mine is not None:
         return Save(f"somebody changed these files after {mine}", Concern.ALARM)
     because = f"these files were here before the first copy, {line.version}"
