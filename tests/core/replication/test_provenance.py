@@ -563,7 +563,7 @@ def test_another_directory_is_not_the_state(name: Name) -> None:
     pool.lead(name, term(5, name))
     assert all_have(pool, 1)
     assert pool.saved(name) == [([9], ALARM)]
-    assert "another directory" in pool.disks[name].saves[0].because
+    assert "on another disk" in pool.disks[name].saves[0].because
 
 
 def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
