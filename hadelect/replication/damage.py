@@ -26,10 +26,15 @@ def suspect(parts: StoreParts, draft: Draft) -> tuple[BreakCause, VersionRow] | 
     recent = _recent_versions(parts)
     if not recent:
         return None
-    largest = max(recent, key=lambda version: version.entries)
+    largest = largest_recent(parts) or recent[0]
     if _has_vanished(parts, draft, largest):
         return BreakCause.VANISHED, largest
     return (BreakCause.ROLLED_BACK, recent[0]) if _is_rolled_back(parts, draft) else None
+
+
+def largest_recent(parts: StoreParts) -> VersionRow | None:
+    """The last version before a deletion began: the held one may be from the middle of it."""
+    return max(_recent_versions(parts), key=lambda version: version.entries, default=None)
 
 
 def _recent_versions(parts: StoreParts) -> list[VersionRow]:

@@ -21,11 +21,19 @@ from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import BreakCause, Line, Version, as_break, continues, newer
+from hadelect.core.versions import (
+    BreakCause,
+    Line,
+    Version,
+    as_break,
+    break_after,
+    continues,
+    newer,
+)
 from hadelect.replication import damage, disk
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import NOTHING, Catalog, Draft, VersionRow, change_of
@@ -382,14 +390,21 @@ class Store:
         held = catalog.version(catalog.live_number)
         if held is None or held.line.version.digest == line.version.digest:
             return as_break(line, gap if gap is BreakCause.ADOPTED else None)
-        replaced = [held]
         found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
         if found is not None and not self._has_alarmed(found[0], held):
-            gap, replaced = found[0], [found[1], held]
+            gap = found[0]
         if gap is not None:
-            for version in replaced:
-                self._saver.version(version, before_break(gap))
+            self._save_held(held, before_break(gap), gap)
         return as_break(line, gap)
+
+    def _save_held(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
+        """Whether it is saved. It may be from the middle of a deletion: then the largest version
+        before it is saved first.
+        """
+        whole = damage.largest_recent(self._parts) if cause is BreakCause.VANISHED else None
+        if whole is not None and whole.id != held.id and self._saver.version(whole, how):
+            how = replace(how, because=f"{how.because}; {whole.line.version} has more files")
+        return self._saver.version(held, how)
 
     def _has_alarmed(self, cause: BreakCause, held: VersionRow) -> bool:
         """Whether the last break had this cause, and its copies are enough.
@@ -521,7 +536,7 @@ class Store:
         held, new = catalog.version(catalog.live_number), catalog.need(line.version)
         held_stays = continues(line, self.held)
         if held is not None and save_held is not None:
-            held_stays = self._saver.version(held, save_held)
+            held_stays = self._save_held(held, save_held, break_after(line, held.line))
         if save_live is not None:
             stay = (new.id, catalog.live_number if held_stays else NOTHING)
             self._saver.live(save_live, others=stay)

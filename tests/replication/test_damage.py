@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Line
 from hadelect.replication.version_store import MOST_ALARMS, SAME_ACCIDENT_SECONDS
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
@@ -194,3 +195,20 @@ def test_a_file_is_refilled_whole_or_not_at_all(source: Member) -> None:
     os.truncate(source.queue, 0)
     source.store.snapshot(source.line_of(2), gap=BreakCause.POWER_CUT)
     assert (source.queue.stat().st_size, source.queue.stat().st_mode & 0o7777) == (0, 0o640)
+
+
+def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
+    target: Member, tmp_path: Path
+) -> None:
+    """The first copy that it names is the whole one."""
+    standby = Member(tmp_path / "standby")
+    submit(target)
+    before = files_of(target)
+    for hashes in (range(0), range(5), range(5, 10)):
+        remove(target, hashes)
+        line = target.snap()
+        send(target, standby)
+        standby.store.install(line, None, cause(line) and before_break(cause(line)))
+    assert [copy.name for copy in standby.store.saved_copies()] == ["1.1", "1.2"]
+    assert saved_files(standby, "1.1") == before
+    standby.store.close()
