@@ -240,7 +240,7 @@ REPLICATION = (
     Mutant(
         "a line that lacks what was here is as young as that",
         "core/replication/lag.py",
-        "    if not contains_last:\n",
+        "    if not continues_last:\n",
         "    if False:\n",
         "more is lost than was said, and without consent",
         test(

@@ -25,7 +25,7 @@ from hadelect.core.replication.records import (
     with_match,
 )
 from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import End, Line, newer, within
+from hadelect.core.versions import End, Line, continues, newer, within
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32
@@ -173,9 +173,16 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
         state.lag = replace(state.lag, confirmed=Confirmation(at, confirmed.term))
 
 
+def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
+    """Our new version may lack what the other members hold."""
+    mine = state.lag.match(rules.me)
+    state.lag = with_match(replace(without_times(state.lag), confirmed=state.lag.confirmed), mine)
+
+
 def on_restored(rules: ReplicationRules, state: Draft, line: Line) -> None:
     """An operator has made this version the state."""
     term = line.version.term
+    on_break_taken(rules, state)
     mine = replace(state.lag.match(rules.me), led=term, copied_until=state.now)
     record = LagRecord(Confirmation(state.now, term), matches=state.lag.matches)
     state.lag = with_match(record, mine)
@@ -219,11 +226,8 @@ def led_after(state: State, advert: Advert) -> bool:
 
 
 def is_held(state: State, line: Line) -> bool:
-    """Whether the held version has all of `line`."""
-    held = state.held
-    if held is None or held.version.place == line.version.place:
-        return held is not None and held.version == line.version
-    return is_on_the_way(line.end, (*held.ends, held.end))
+    """Whether the held version has all of `line`. After a break it may have nothing of it."""
+    return state.held is not None and continues(state.held, line)
 
 
 def apply(state: Draft, claim: Claim) -> None:
@@ -250,9 +254,9 @@ def is_good_hearsay(state: State, new: Confirmation) -> bool:
     return new.at > at + HEARSAY_GAIN_MS or new.at >= terms.ended_at(state) > at
 
 
-def on_installed(state: Draft, *, contains_last: bool) -> None:
-    """Another version is held now. What we knew of a line that it does not contain is void."""
-    if not contains_last:
+def on_installed(state: Draft, *, continues_last: bool) -> None:
+    """Another version is held now. What we knew of a line that it does not continue is void."""
+    if not continues_last:
         state.lag = without_times(state.lag)
     claims, state.claims = state.claims, ()
     for claim in claims:

@@ -29,7 +29,7 @@ from hadelect.core.replication.had_requests import ACCEPT
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
 from hadelect.core.replication.work import MOST_SAVES, backoff
-from hadelect.core.versions import Line, contains, newer
+from hadelect.core.versions import Line, continues, newer
 from hadelect.core.vocabulary import Millis
 
 Result = Looked | Marked | Snapped | Fetched | Installed | Restored | Failed
@@ -121,6 +121,9 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
         state.had = replace(state.had, flushing=replace(had.flushing, snapped=True), flushed=True)
     tell_of_saved(state, event.saved)
     if event.line is not None:
+        if not continues(event.line, state.held):
+            lag.on_break_taken(rules, state)
+            reports.note_at_once(rules, state)
         on_version_taken(state, event.line)
 
 
@@ -163,7 +166,7 @@ def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
 
 
 def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: Installed) -> None:
-    line, contains_last = work.line, contains(work.line, state.held)
+    line, continues_last = work.line, continues(work.line, state.held)
     if event.saved:
         state.job = replace(state.job, saved_at=(*state.job.saved_at, state.now)[-MOST_SAVES:])
     if not newer(state.known, line.version):  # Nothing is missing: nothing to consent to.
@@ -176,8 +179,8 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     state.received = None
     hold(state, line)
     on_switched(state, event.saved)
-    lag.on_installed(state, contains_last=contains_last)
-    if not contains_last:  # The stored lag is about the line that is gone.
+    lag.on_installed(state, continues_last=continues_last)
+    if not continues_last:  # The stored lag is about the line that is gone.
         reports.note_at_once(rules, state)
     state.tell(Matter.INSTALLED, f"version {line.version} is installed", line.version)
 

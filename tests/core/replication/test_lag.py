@@ -959,3 +959,25 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
     advert = Advert(line, sure=True, age_ms=since, others=SECOND, wrote=FIRST)
     pool.daemons[B].feed(events.Heard(A, advert))
     assert lag(pool, B) >= since
+
+
+def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
+    """Seed 200775: A's files are replaced by others. B never hears of that, and leads on the state
+    of before. A lacks all of that state, though its line has B's version as an ancestor.
+    """
+    pool = leading()
+    pool.wait(10_250)
+    pool.stop(C)
+    pool.cut(A, B)
+    pool.daemons[A].lose_live()
+    pool.run()
+    pool.write(A, 5)
+    pool.wait(2_000)
+    pool.running.discard(A)
+    pool.tell(None)
+    pool.daemons[B].fails = dict.fromkeys((Fetch, Mark), Failure.DISK)
+    pool.run_controllee(B, SECOND)
+    pool.connect(A, B)
+    pool.wait(1_000)
+    assert (pool.live(A), pool.live(B)) == ([5], [1])
+    assert lag(pool, A) == UNKNOWN_MS
