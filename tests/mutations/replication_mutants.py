@@ -87,8 +87,8 @@ REPLICATION = (
     Mutant(
         "an old leader speaks of its files, not of what it holds",
         "core/replication/reports.py",
-        "if sure and not state.orphaned else",
-        "if not state.orphaned else",
+        "complete = sure and not state.orphaned and",
+        "complete = not state.orphaned and",
         "its disk was full: others take its last version for all that it wrote",
         test("core/replication/test_lag.py::test_an_old_leader_that_could_take_no_version"),
     ),

@@ -11,7 +11,7 @@ from hadelect.core.replication import lag, lines, provenance, terms, work
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.had_requests import ACCEPT, has_not_answered, how_to_go_on
-from hadelect.core.replication.records import shifted
+from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, Role, State
 from hadelect.core.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis
@@ -49,13 +49,15 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
     settled = state.live.looked and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
+    # Until it is replaced, a crash image has writes that the held version lacks.
+    complete = sure and not state.orphaned and state.provenance.phase is not Phase.CRASHED
     return Advert(
         line=state.held,
         known=state.known,
         leads=state.had.told.term if state.writes else NO_TERM,
         sure=sure,
         others=state.terms.highest_foreign,
-        wrote=provenance.complete_term(state) if sure and not state.orphaned else NO_TERM,
+        wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
     )
 

@@ -981,3 +981,17 @@ def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
     pool.wait(1_000)
     assert (pool.live(A), pool.live(B)) == ([5], [1])
     assert lag(pool, A) == UNKNOWN_MS
+
+
+def test_a_crash_image_that_cannot_be_replaced_has_writes_that_no_copy_has() -> None:
+    """Seeds 201671, 202639 and 202953: the last leader comes back with a full disk."""
+    pool = leading()
+    pool.daemons[A].fails = {Snapshot: Failure.DISK}
+    pool.write(A, 2)
+    pool.wait(4_000)
+    pool.reboot(A)
+    pool.start(A, work=False)
+    pool.daemons[A].fails = dict.fromkeys((Snapshot, Install), Failure.DISK)
+    pool.wait(5_000)
+    assert (pool.live(A), pool.live(B)) == ([1, 2], [1])
+    assert lag(pool, B) >= 4_000
