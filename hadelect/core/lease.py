@@ -200,6 +200,8 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
     if at_once:
         state.do(ack)
     if written and longest == record.longest_lease_ms and not record.forgetful:
+        if record.led < alive.term:  # We voted for it. The next winner must learn that it led.
+            state.persist(replace(record, led=alive.term))
         return at_once
     state.forgetful = False
     record = with_promise(record, state.promise, alive.secret_hash, longest)

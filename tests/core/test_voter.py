@@ -428,6 +428,17 @@ def test_no_ack_before_the_promise_is_durable() -> None:
     assert of(voter.hear(A, say_alive(A, 64, 3)), Send)
 
 
+def test_a_voter_remembers_over_a_restart_that_its_candidate_led() -> None:
+    """Seed 203185: only a witness could tell the next winner that its state was outdated."""
+    voter = Member(rules_of(C))
+    voter.hear(A, claim(A, 64))
+    voter.feed(Persisted(voter.state.record.serial))
+    told = voter.hear(A, say_alive(A, 64, 1))
+    assert of(told, Send)  # The ack does not wait for this write.
+    assert [one.record.led for one in of(told, Persist)] == [64]
+    assert not of(voter.hear(A, say_alive(A, 64, 2)), Persist)
+
+
 def test_a_longer_lease_is_written_before_it_is_promised() -> None:
     """The longest lease ever promised is what a restart must sit out."""
     voter = Member(rules_of(C))
