@@ -18,23 +18,30 @@ from hadelect.replication.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 MOST_GONE = 3 / 4  # Of the entries, …
 FEW = 20  # … and at least so many: a short queue may well run empty.
+MANY_EMPTIED = 5  # Files. A scheduler may empty one or two, in order to write them anew.
 SECOND_NS = 1_000_000_000
 
 
-def suspect(parts: StoreParts, draft: Draft) -> tuple[BreakCause, VersionRow] | None:
-    """Why the draft looks like an accident, and the last version before that."""
+def suspect(parts: StoreParts, draft: Draft) -> BreakCause | None:
+    """Why the draft looks like an accident, if it does."""
     recent = _recent_versions(parts)
     if not recent:
         return None
-    largest = largest_recent(parts) or recent[0]
-    if _has_vanished(parts, draft, largest):
-        return BreakCause.VANISHED, largest
-    return (BreakCause.ROLLED_BACK, recent[0]) if _is_rolled_back(parts, draft) else None
+    largest = max(recent, key=lambda version: version.entries)
+    emptied = _count_emptied(parts, recent[-1].id, draft.number)
+    if emptied >= MANY_EMPTIED or _has_vanished(parts, draft, largest):
+        return BreakCause.VANISHED
+    return BreakCause.ROLLED_BACK if _is_rolled_back(parts, draft) else None
 
 
 def largest_recent(parts: StoreParts) -> VersionRow | None:
-    """The last version before a deletion began: the held one may be from the middle of it."""
-    return max(_recent_versions(parts), key=lambda version: version.entries, default=None)
+    """The last version before an accident began: the held one may be from the middle of it."""
+    recent = _recent_versions(parts)
+
+    def intact(version: VersionRow) -> int:
+        return version.entries - _count_emptied(parts, recent[-1].id, version.id)
+
+    return max(recent, key=intact, default=None)
 
 
 def _recent_versions(parts: StoreParts) -> list[VersionRow]:
@@ -63,6 +70,18 @@ def _has_vanished(parts: StoreParts, draft: Draft, before: VersionRow) -> bool:
     top = [row for root in range(len(parts.roots)) for row in rows.below(before.id, root, b"")]
     gone = [row for row in top if draft.at(row.root, row.path) is None]
     return 2 * len(gone) > len(top) or any(row.kind == Kind.DIRECTORY for row in gone)
+
+
+def _count_emptied(parts: StoreParts, since: int, number: int) -> int:
+    """The empty files of version `number` that had content in version `since` or a later one."""
+    found = parts.catalog.db.execute(
+        "SELECT count(*) FROM entries new INDEXED BY entries_born "
+        "WHERE born > ?1 AND born <= ?2 AND died > ?2 AND kind = ?3 AND size = 0 AND EXISTS ("
+        "SELECT 1 FROM entries old WHERE old.root = new.root AND old.path = new.path "
+        "AND old.died > ?1 AND old.died <= new.born AND old.kind = ?3 AND old.size > 0)",
+        (since, number, Kind.FILE),
+    )
+    return int(found.fetchone()[0])
 
 
 def _is_rolled_back(parts: StoreParts, draft: Draft) -> bool:

@@ -391,8 +391,8 @@ class Store:
         if held is None or held.line.version.digest == line.version.digest:
             return as_break(line, gap if gap is BreakCause.ADOPTED else None)
         found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
-        if found is not None and not self._has_alarmed(found[0], held):
-            gap = found[0]
+        if found is not None and not self._has_alarmed(found, held):
+            gap = found
         if gap is not None:
             self._save_held(held, before_break(gap), gap)
         return as_break(line, gap)

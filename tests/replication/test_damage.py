@@ -74,6 +74,31 @@ def test_a_snapshot_that_comes_late_still_sees_the_deletion(
     assert cause(target.snap()) is BreakCause.VANISHED
 
 
+@pytest.mark.parametrize("at_once", [50, 2, 1])
+def test_files_that_are_emptied_in_place_are_saved_whole(target: Member, at_once: int) -> None:
+    submit(target, 50)
+    target.snap()
+    before, causes = files_of(target), []
+    scripts = list(target.spool.glob("hash.*/job.*/script"))
+    for first in range(0, len(scripts), at_once):
+        for script in scripts[first : first + at_once]:
+            script.write_bytes(b"")
+        causes.append(cause(target.snap()))
+    assert list(filter(None, causes)) == [BreakCause.VANISHED]
+    assert concerns(target)["1.1"] == "alarm"
+    assert saved_files(target, "1.1") == before
+
+
+def test_new_empty_files_and_one_that_is_emptied_again_and_again_alarm_nobody(
+    target: Member,
+) -> None:
+    submit(target, 3)
+    for number in range(20):
+        (target.spool / f"flag.{number}").touch()
+        (target.spool / "journal").write_bytes(b"entry" * (number % 2))
+        assert cause(target.snap()) is None
+
+
 def test_a_queue_that_drains_alarms_nobody(target: Member) -> None:
     submit(target)
     target.snap()
