@@ -30,7 +30,7 @@ from hadelect.core.replica_gate import (
     told_of,
     too_old,
 )
-from hadelect.core.replication.events import Told
+from hadelect.core.replication.events import UNKNOWN_MS, Told
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -863,3 +863,7 @@ def test_without_replication_no_copy_holds_up_a_move() -> None:
 
 def test_a_member_without_a_copy_has_no_age() -> None:
     assert age(Replica()) == "none"
+
+
+def test_an_unknown_lag_is_not_shown_as_a_year() -> None:
+    assert age(Replica(Version(Term(64), 3, "a"), lag_ms=UNKNOWN_MS)) == "64.3, lag unknown"

@@ -183,7 +183,7 @@ STATE = (
           HowLong.REPAIR, "bring a copy back; or `hadelect state accept --accept-empty-state --reason …`", "state_not_prepared"),
     Fault("state_deleted", "the state itself, deleted under the leader's scheduler",
           "the scheduler runs on; nothing is taken of nothing, all other copies stay; `status` on every member says so and names the way back",
-          HowLong.REPAIR, "`hadelect handover --force --reason …`: the next scheduler starts on the last version", BY_SEEDS),
+          HowLong.REPAIR, "`hadelect restart`: the scheduler starts again on the last version", BY_SEEDS),
     Fault("state_emptied", "the content of the state (`rm -rf STATE/*`), under a scheduler that writes on",
           "the loss reaches all members, and each keeps the state before it as a saved copy; `status` and `check pool` are not OK and name both commands",
           HowLong.REPAIR, "stop all HADs, `hadelect state restore NAME --reason …`, start them; then `hadelect state forget NAME` on each member", BY_SEEDS),

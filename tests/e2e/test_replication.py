@@ -201,7 +201,7 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     before, known = pool.lab.ran(), pool.grown()
     pool.everywhere(known)
     pool.lose_live(leader)
-    way = "`hadelect handover --force --reason WHY`"
+    way = "`hadelect restart`"
 
     def named() -> bool:
         return all(way in str((host.status() or {}).get("warnings")) for host in pool.lab.hosts)
@@ -210,7 +210,7 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     refused = leader.cli("state", "accept", "--accept-empty-state", "--reason", "is it this?")
     assert refused.returncode == 1
     assert way in refused.stderr
-    answer = leader.cli("handover", "--force", "--reason", "its files were deleted")
+    answer = leader.cli("restart")
     assert answer.returncode == 0, answer.stderr
     pool.lab.moved(before)
     pool.lost_at_most(0, known)

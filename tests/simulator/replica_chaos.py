@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hadelect.core.events import HoldPool, Shutdown
+from hadelect.core.events import HoldPool, Restart, Shutdown
 from hadelect.core.replication.events import Accept, AskRestore
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Hold
@@ -186,6 +186,15 @@ def heal(pool: "Pool") -> None:
         side.store.full = side.store.no_room_to_save = False
         if side.daemon is not None:
             side.daemon.sigcont()
+
+
+def restart_if_deleted(pool: "Pool") -> None:
+    """As `status` advises when the files are gone under a controllee that writes nothing."""
+    for side in pool.sides.values():
+        daemon = side.daemon
+        if daemon and daemon.state.live.missing and side.machine.tree and side.store.lacks_state:
+            pool.world.referees.causes.note("an operator restarts the controllee")
+            side.machine.command(Restart(0, "its state is missing"))
 
 
 def consent(world: "World") -> None:

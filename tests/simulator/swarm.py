@@ -34,7 +34,7 @@ from tests.simulator.drawing import (
 from tests.simulator.faults import Faults
 from tests.simulator.limits import LimitReached
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.replica_chaos import ReplicaChaos, consent
+from tests.simulator.replica_chaos import ReplicaChaos, consent, restart_if_deleted
 from tests.simulator.replica_chaos import heal as heal_replication
 from tests.simulator.replica_faults import draw_replication, replicated
 from tests.simulator.replication import replicate
@@ -215,6 +215,7 @@ def converge(world: World) -> None:
     while astray := pool.referees.astray():
         if world.now - start > bound:
             world.referees.broken(f"not the same everywhere after {bound} ms: {astray}")
+        restart_if_deleted(pool)
         world.run_for(LOOK_MS)
     pool.quiet = False
     longest = max(world.counters["converged, worst ms"], world.now - start)

@@ -32,7 +32,7 @@ ADOPT = "`hadelect state adopt --reason WHY`"
 
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
-    lines.learn_version(state, asked.known)
+    terms.on_version_mentioned(rules, state, asked.known)
     terms.on_led(rules, state, asked.after)
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
@@ -82,11 +82,11 @@ def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> N
     got = state.received
     theirs = state.writes and line != state.held  # A leader never changes to another line.
     if got and not state.writes and newer(got.version, line.version if line else None):
-        work.begin(state, work.install(state, got))  # Its sender is gone.
+        work.begin(state, work.install(rules, state, got))  # Its sender is gone.
     elif line is None or holder is None or theirs:
         start_on_ours(rules, state, preparing)
     elif got == line:
-        work.begin(state, work.install(state, line))
+        work.begin(state, work.install(rules, state, line))
     else:
         work.begin(state, work.fetch(holder.name, line))
 
@@ -126,7 +126,7 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
 def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
     """Our version is the newest that is available."""
     if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
-        work.begin(state, work.install(state, state.held))
+        work.begin(state, work.install(rules, state, state.held))
         return
     lost = what_would_be_lost(rules, state, preparing)
     refused = (
@@ -207,8 +207,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
 def how_to_go_on(state: State) -> str:
     """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
     if state.live.missing and state.role is Role.WRITING:
-        move = "`hadelect handover --force --reason WHY`"
-        return f"; {move}: the next start brings {state.version} back"
+        return f"; `hadelect restart` brings {state.version} back"
     if state.live.missing:
         return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
     if state.torn and must_repair(state):

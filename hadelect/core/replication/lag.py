@@ -119,6 +119,11 @@ def parted_ms(state: State, line: Line) -> Millis:
     return bounded(state.now - max(times, default=LONG_AGO))
 
 
+def untaken_ms(rules: ReplicationRules, state: State) -> Millis:
+    """How long ago the held version last had all of our own files."""
+    return bounded(state.now - state.lag.match(rules.me).copied_until)
+
+
 def is_on_the_way(version: End, ends: tuple[End, ...]) -> bool:
     return any(within(version, end) for end in ends)
 

@@ -105,6 +105,5 @@ def may_write(state: State, term: Term) -> bool:
 
 
 def learn_version(state: Draft, version: Version | None) -> None:
-    """Record a version that a peer or HAD has mentioned."""
     if newer(version, state.known):
         state.known = version

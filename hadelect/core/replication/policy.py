@@ -335,8 +335,8 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     )
     state.update_peer(peer)
     terms.update_leadership(state)
-    lines.learn_version(state, advert.line.version if advert.line else None)
-    lines.learn_version(state, advert.known)
+    terms.on_version_mentioned(rules, state, advert.line.version if advert.line else None)
+    terms.on_version_mentioned(rules, state, advert.known)
     lag.on_advert(rules, state, peer, advert)
     if is_news:
         warn_of_conflict(state, peer, advert)

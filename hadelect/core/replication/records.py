@@ -11,6 +11,7 @@ from hadelect.core.versions import BreakCause, End
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 LONG_AGO = Millis(-(10**12))
+FORMER_MEMBER = Name("")  # In a Match: the leader of a term whose seat nobody has now.
 
 # --- Who wrote the live files ---
 

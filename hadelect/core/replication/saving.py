@@ -6,7 +6,7 @@ Whatever is replaced by something that does not continue it is saved first.
 from hadelect.core.replication import lag, provenance
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.records import Phase
-from hadelect.core.replication.state import State
+from hadelect.core.replication.state import ReplicationRules, State
 from hadelect.core.versions import BreakCause, Line, break_after, contains
 
 CAUSES = {
@@ -15,7 +15,7 @@ CAUSES = {
     BreakCause.EMPTY_START: "an operator let the scheduler start without state",
     BreakCause.UNWATCHED: "the last leader's files changed while replication was interrupted",
     BreakCause.EDITED: "the last leader's files were changed while no scheduler ran",
-    BreakCause.VANISHED: "all or most of the leader's files were deleted",
+    BreakCause.VANISHED: "many of the leader's files were deleted or emptied",
     BreakCause.ROLLED_BACK: "files on the leader were replaced by older ones",
     BreakCause.OTHER_DIRECTORY: "another disk was mounted under the leader's scheduler",
     BreakCause.POWER_CUT: "the state went on from the files that a power cut had left",
@@ -59,13 +59,14 @@ def missed_term(line: Line, held: Line) -> bool:
     return terms[0] < held.version.term and held.version.term not in terms
 
 
-def of_live(state: State, line: Line) -> Save | None:
+def of_live(rules: ReplicationRules, state: State, line: Line) -> Save | None:
     """How the live files are saved before `line` replaces them; None if they are the held one."""
     if not state.live.dirty:
         return None
     mine, record = state.version, state.provenance
     if record.phase is Phase.CRASHED:
-        return Save(f"a power cut left these files; {line.version} is whole", Concern.LEFTOVER)
+        because = f"a power cut left these files; {line.version} is whole"
+        return Save(because, Concern.LEFTOVER, lag.untaken_ms(rules, state))
     if continue_held(state) and state.held is not None:
         cause = break_after(line, state.held)
         concern = before_break(cause).concern if cause else Concern.LEFTOVER

@@ -3,8 +3,9 @@
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lines
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.replication.records import with_match
+from hadelect.core.replication.records import FORMER_MEMBER, with_match
 from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.versions import Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # --- Who has led ---
@@ -24,8 +25,8 @@ def on_led(rules: ReplicationRules, state: Draft, term: Term) -> None:
 
 
 def note_leader(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    leader = rules.leader_of(term)
-    if leader is not None and term > state.lag.match(leader).led:
+    leader = rules.leader_of(term) or FORMER_MEMBER
+    if term > state.lag.match(leader).led:
         state.lag = with_match(state.lag, replace(state.lag.match(leader), led=term))
 
 
@@ -41,6 +42,13 @@ def on_mentioned(rules: ReplicationRules, state: Draft, term: Term) -> None:
         state.terms = replace(terms, rumoured=term, rumoured_at=state.now)
     elif state.now >= terms.rumoured_at + rules.silent_ms:
         on_led(rules, state, terms.rumoured)
+
+
+def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
+    """A peer or HAD knows of that version, so its term was led."""
+    lines.learn_version(state, version)
+    if version is not None and not rules.wrote(version):
+        on_led(rules, state, version.term)
 
 
 def others_led_since(state: State) -> bool:

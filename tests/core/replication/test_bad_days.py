@@ -74,14 +74,14 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     daemon = pool.daemons[A]
     daemon.lose_live()
     pool.wait(10_000)
-    way = "`hadelect handover --force --reason WHY`: the next start brings 64.2 back"
+    way = "`hadelect restart` brings 64.2 back"
     assert daemon.replica.problem == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
     assert daemon.answers[-1].text.endswith(f"a controllee runs here; {way}")
     pool.wait(10_000)
     assert pool.live(B) == pool.live(C) == [1]
-    pool.flush(A, FIRST, B)
-    pool.lead(B, SECOND)
+    pool.pause(A, FIRST)
+    pool.resume(A, FIRST)
     pool.wait(11_000)
     assert pool.live(A) == pool.live(B) == [1]
 

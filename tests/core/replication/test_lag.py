@@ -995,3 +995,37 @@ def test_a_crash_image_that_cannot_be_replaced_has_writes_that_no_copy_has() -> 
     pool.wait(5_000)
     assert (pool.live(A), pool.live(B)) == ([1, 2], [1])
     assert lag(pool, B) >= 4_000
+
+
+def leads_beyond_a_split() -> Pool:
+    """B has led beside A for 20 s. Now nobody leads, and A has heard nothing of B."""
+    pool = leading()
+    pool.stop(C)
+    pool.cut(A, B)
+    pool.wait(20_000)
+    pool.end()
+    assert lag(pool, A) == 0
+    return pool
+
+
+@pytest.mark.parametrize("source", ["advert", "HAD"])
+def test_a_version_proves_that_its_term_was_led(source: str) -> None:
+    """Seeds 200577 and 201449: nobody names the term itself."""
+    pool, version = leads_beyond_a_split(), Version(SECOND, 1, "other")
+    daemon = pool.daemons[A]
+    if source == "HAD":
+        daemon.feed(events.Prepare(9, term(9), version))
+    else:
+        daemon.feed(events.PeerUp(C))
+        daemon.feed(events.Heard(C, Advert(known=version)))
+    assert lag(pool, A) >= 20_000
+
+
+def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
+    """Seed 200870: it was removed on our side, and led on."""
+    pool = leads_beyond_a_split()
+    daemon = pool.daemons[A]
+    daemon.rules = replace(daemon.rules, members=(A, C), seats=(0, 2))
+    daemon.feed(events.Reloaded())
+    daemon.feed(events.Told(None, SECOND))
+    assert lag(pool, A) == UNKNOWN_MS

@@ -471,6 +471,18 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
     assert all_have(pool, wins)
 
 
+def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
+    """Seed 200190: it could not be replaced for a minute."""
+    pool = cut_after(2_000, frozenset({2}))
+    pool.start(A, work=False)
+    pool.daemons[A].fails[Install] = Failure.DISK
+    pool.wait(60_000)
+    pool.daemons[A].put_live(7)
+    pool.daemons[A].fails.clear()
+    pool.wait(11_000)
+    assert pool.saved(A) == [([7], ALARM)]
+
+
 def test_a_run_that_ends_before_its_first_look_does_not_hide_the_power_cut() -> None:
     pool = cut_after(2_000, frozenset({2}))
     pool.start(A, work=False)
