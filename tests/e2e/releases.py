@@ -10,10 +10,13 @@ RELEASED = "438c4c2"  # The release whose files and streams are understood for g
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 
 
-def unpacked(commit: str, into: Path) -> Path:
-    """The package `hadelect` of that commit, for PYTHONPATH. Skips where the history lacks it."""
+def unpacked(commit: str, into: Path, *more: str) -> Path:
+    """The package `hadelect` of that commit and `more` of its directories, for PYTHONPATH.
+
+    Skips where the history lacks it.
+    """
     found = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", "--format=tar", commit, "hadelect"],
+        ["git", "-C", str(ROOT), "archive", "--format=tar", commit, "hadelect", *more],
         capture_output=True,
         check=False,
     )
