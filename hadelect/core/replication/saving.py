@@ -37,8 +37,6 @@ def of_held(state: State, line: Line) -> Save | None:
     cause = break_after(line, held)
     if contains(line, held) or (is_adopted_since(line, held) and not missed_term(line, held)):
         return before_break(cause) if cause else None
-    if state.live.dirty and continue_held(state) and cause is None:
-        return None  # The live files have all of it, and are saved.
     because = f"{line.version} went on without it"
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
     return Save(because, concern, lag.parted_ms(state, line))

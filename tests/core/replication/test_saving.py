@@ -267,3 +267,18 @@ def test_a_warning_replaces_the_earlier_ones_of_its_topic_and_stops_no_start() -
         daemon.feed(events.Warned(topic, texts))
     assert daemon.replica.warnings == ("two", "three")
     assert daemon.replica.ready
+
+
+def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() -> None:
+    """Seed 300146: they were damaged under the scheduler while the disk was full."""
+    pool = leading()
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].put_live(7)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.connect(A, B)
+    pool.wait(11_000)
+    assert sorted(copy for copy, _ in pool.saved(A)) == [[1, 2], [7]]
