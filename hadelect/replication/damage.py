@@ -68,7 +68,8 @@ def _has_vanished(parts: StoreParts, draft: Draft, before: VersionRow) -> bool:
         return False
     rows = draft.rows
     top = [row for root in range(len(parts.roots)) for row in rows.below(before.id, root, b"")]
-    gone = [row for row in top if draft.at(row.root, row.path) is None]
+    found = [(row, draft.at(row.root, row.path)) for row in top]
+    gone = [row for row, now in found if now is None or now.kind != row.kind]
     return 2 * len(gone) > len(top) or any(row.kind == Kind.DIRECTORY for row in gone)
 
 

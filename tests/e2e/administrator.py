@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from tests.e2e.host import Host
 from tests.e2e.lab import STARTS, until
 
+BOTH_COMMANDS = ("hadelect state restore", "hadelect state forget")
+
 
 def typed(host: Host, *words: str, code: int = 0) -> str:
     """`hadelect WORDS` on this host must end with this code. Returns what it printed."""
@@ -74,3 +76,17 @@ def all_ok(hosts: Sequence[Host]) -> None:
     """The same, and `check pool` agrees."""
     status_ok(hosts)
     typed(hosts[0], "check", "pool")
+
+
+def alarm_of(host: Host) -> str:
+    """Wait until this host warns of a saved copy of its own."""
+    return warning(host, host.name, *BOTH_COMMANDS)
+
+
+def forget_alarms(hosts: Sequence[Host]) -> None:
+    """On each member, by the commands that its own warnings name."""
+    for host in hosts:
+        alarm_of(host)
+        for text in warnings(host):
+            if host.name in text and BOTH_COMMANDS[1] in text:
+                typed(host, *command_in(text, "state forget"))

@@ -7,29 +7,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning, warnings
+from tests.e2e.administrator import (
+    BOTH_COMMANDS,
+    alarm_of,
+    all_ok,
+    command_in,
+    forget_alarms,
+    not_ok,
+    typed,
+)
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS, until
 from tests.e2e.replicas import Replicas, delete_content, scripts_in
 
 Replicated = Callable[..., Replicas]
-BOTH_COMMANDS = ("hadelect state restore", "hadelect state forget")
 LEFTOVERS = 3  # That a member keeps.
-
-
-def alarm_of(host: Host) -> str:
-    """Wait until this host warns of a saved copy of its own."""
-    return warning(host, host.name, *BOTH_COMMANDS)
-
-
-def forget_alarms(hosts: list[Host]) -> None:
-    """On each member, by the commands that its own warnings name."""
-    for host in hosts:
-        alarm_of(host)
-        for text in warnings(host):
-            if host.name in text and BOTH_COMMANDS[1] in text:
-                typed(host, *command_in(text, "state forget"))
 
 
 @pytest.mark.quick

@@ -1,0 +1,99 @@
+"""Each kind of accident, on leader and standby: the whole job scripts stay or can be had again."""
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.administrator import all_ok, command_in, forget_alarms, not_ok, typed
+from tests.e2e.faults import proves
+from tests.e2e.lab import STARTS, until
+from tests.e2e.replicas import Replicas
+
+Replicated = Callable[..., Replicas]
+Accident = Callable[[Path], None]
+SCRIPTS = 100
+
+
+def emptied(state: Path) -> None:
+    for script in (state / "scripts").iterdir():
+        os.truncate(script, 0)
+
+
+def moved_away(state: Path) -> None:
+    (state / "scripts").rename(state.parent / "elsewhere")
+
+
+def replaced_by_a_file(state: Path) -> None:
+    shutil.rmtree(state / "scripts")
+    (state / "scripts").write_text("a mistake\n")
+
+
+def changed_with_the_same_size_and_time(state: Path) -> None:
+    script = state / "scripts/7"
+    before = script.stat()
+    script.write_bytes(b"x" * before.st_size)
+    os.utime(script, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+NO_SCHEDULERS_WORK = [emptied, moved_away, replaced_by_a_file]
+
+
+@proves("state_emptied", mode="majority")
+@pytest.mark.parametrize("accident", NO_SCHEDULERS_WORK)
+def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
+    """The damage reaches all members, and the command that a standby names undoes it."""
+    pool = keyed("majority")
+    leader = pool.running(scripts=SCRIPTS)
+    standby = pool.lab.peers(leader)[0]
+    accident(pool.state(leader))
+    alarm = not_ok(standby, standby.name, "state restore")
+    pool.stop_hads()
+    typed(standby, *command_in(alarm, "state restore"))
+    pool.lab.start()
+    pool.current()
+    pool.have_scripts(SCRIPTS)
+    forget_alarms(pool.lab.hosts)
+    all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+@proves("standby_damaged", mode="majority")
+@pytest.mark.parametrize("accident", [*NO_SCHEDULERS_WORK, changed_with_the_same_size_and_time])
+def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
+    """It is damaged just before the leader loses power, and starts on whole scripts."""
+    pool = keyed("majority")
+    leader = pool.running(scripts=SCRIPTS)
+    standby, other = pool.lab.peers(leader)
+    typed(other, "drain", other.name, "--reason", "the damaged one shall lead")
+    before = pool.lab.ran()
+    with pool.quiet() as (_, known):
+        accident(pool.state(standby))
+        pool.power_cut(leader)
+    assert pool.lab.moved(before, pool.lab.pool.bound).member == standby.name
+    pool.lost_at_most(0, known)
+    pool.have_scripts(SCRIPTS, standby, other)
+    pool.lab.never_two()
+
+
+def test_odd_files_stop_nothing(keyed: Replicated) -> None:
+    pool = keyed("majority")
+    leader = pool.running(scripts=10)
+    state, standby = pool.state(leader), pool.lab.peers(leader)[0]
+    names = ["before 1970", "after 2262", "unreadable", os.fsdecode(b"a\n\xffb"), "changes type"]
+    for name in names:
+        (state / name).write_text("odd\n")
+    os.utime(state / "before 1970", (-(2**31),) * 2)
+    os.utime(state / "after 2262", (2**33 + 2**32,) * 2)
+    (state / "unreadable").chmod(0)
+    (state / "loop").symlink_to("loop")
+    os.mkfifo(state / "pipe")
+    copy = pool.state(standby)
+    until(lambda: all((copy / name).exists() for name in names), STARTS, standby.tail)
+    (state / "changes type").unlink()
+    (state / "changes type").mkdir()
+    pool.submit(leader, 20)
+    assert (copy / "changes type").is_dir()
+    all_ok(pool.lab.hosts)
