@@ -71,7 +71,7 @@ from hadelect.core.replication.state import (
     Terms,
 )
 from hadelect.core.versions import conflicting, newer, newest
-from hadelect.core.vocabulary import Millis
+from hadelect.core.vocabulary import NO_TERM, Millis
 
 # --- One step ---
 
@@ -176,10 +176,11 @@ def on_word_of_had(
                 state.terms = replace(state.terms, without_start=had.told.term)
             on_told(rules, state, event)
         case HadGone():
-            state.had = replace(had, preparing=None, flushing=None, named=state.leads)
+            named = had.named if state.leads else NO_TERM
+            state.had = replace(had, preparing=None, flushing=None, named=named)
             on_told(rules, state, Told(None))
             until = Millis(state.now + rules.young_ms)
-            state.had = replace(state.had, named=False, away_until=until)
+            state.had = replace(state.had, named=NO_TERM, away_until=until)
         case Prepare():
             had_requests.on_prepare(rules, state, event)
         case Flush():
@@ -198,7 +199,7 @@ def on_told(rules: ReplicationRules, state: Draft, told: Told) -> None:
     state.had = replace(
         before,
         told=told,
-        named=before.named or told.leader is not None,
+        named=told.term if told.leader and (told.started or not told.leads) else before.named,
         away_until=LONG_AGO,
         flushed=before.flushed and same,
         refused=before.refused if same else "",

@@ -144,7 +144,7 @@ class Had:
     """Our own HAD: what it said last, and what it waits for."""
 
     told: Told = Told(None)
-    named: bool = False  # It has named a leader since it connected, so it will see its end.
+    named: Term = NO_TERM  # The last leadership that it named since it connected: it sees its end.
     # It is not connected. This member may still lead, and HAD may come back until this instant.
     away_until: Millis = LONG_AGO
     preparing: Preparing | None = None

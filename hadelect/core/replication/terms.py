@@ -76,7 +76,8 @@ def update_leadership(state: Draft) -> None:
     if exists and not old.exists:
         state.leadership = replace(old, exists=True)
     elif old.exists and not exists:
-        state.leadership = replace(old, exists=False, lost_at=state.now, end_seen=state.had.named)
+        seen = state.had.named > NO_TERM and state.had.named >= state.terms.highest_foreign
+        state.leadership = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
 def adopt_end_of_leadership(

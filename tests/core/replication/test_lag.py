@@ -1029,3 +1029,16 @@ def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
     daemon.feed(events.Reloaded())
     daemon.feed(events.Told(None, SECOND))
     assert lag(pool, A) == UNKNOWN_MS
+
+
+def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> None:
+    """Seed 301289: A's HAD was frozen while B took over, and wakes up cut off."""
+    pool = leading()
+    pool.stop(C)
+    pool.running = {B}
+    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True, since=pool.now))
+    pool.wait(2_000)
+    pool.daemons[A].feed(events.Told(None, FIRST))
+    pool.cut(A, B)
+    pool.wait(10_000)
+    assert lag(pool, A) >= 10_000
