@@ -375,8 +375,8 @@ REPLICATION = (
     Mutant(
         "a long fork is a leftover",
         "core/replication/saving.py",
-        "    return Save(because, concern, lag.parted_ms(state, line))\n\n\ndef is_adopted_since",
-        "    return Save(because, concern)\n\n\ndef is_adopted_since",
+        "concern, lag.parted_ms(rules, state, line))\n\n\ndef is_adopted_since",
+        "concern)\n\n\ndef is_adopted_since",
         "hours of writes are saved without an alarm, and soon deleted",
         test("core/replication/test_saving.py::test_writes_of_long_after_the_last_copy_alarm"),
     ),

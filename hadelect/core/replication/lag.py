@@ -108,7 +108,7 @@ def age_ms(state: State) -> Millis:
     return bounded(state.now - current_as_of(state))
 
 
-def parted_ms(state: State, line: Line) -> Millis:
+def parted_ms(rules: ReplicationRules, state: State, line: Line) -> Millis:
     """How long ago a version that `line` contains last had all of our state."""
     ends = (*line.ends, line.end)
     times = [
@@ -116,12 +116,9 @@ def parted_ms(state: State, line: Line) -> Millis:
         for match in state.lag.matches
         if match.holds is not None and is_on_the_way(match.holds, ends)
     ]
+    if line == state.held:
+        times.append(state.lag.match(rules.me).copied_until)
     return bounded(state.now - max(times, default=LONG_AGO))
-
-
-def untaken_ms(rules: ReplicationRules, state: State) -> Millis:
-    """How long ago the held version last had all of our own files."""
-    return bounded(state.now - state.lag.match(rules.me).copied_until)
 
 
 def is_on_the_way(version: End, ends: tuple[End, ...]) -> bool:

@@ -29,7 +29,7 @@ def before_break(cause: BreakCause) -> Save:
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
-def of_held(state: State, line: Line) -> Save | None:
+def of_held(rules: ReplicationRules, state: State, line: Line) -> Save | None:
     """How the held version is saved before `line` replaces it; None if it need not be."""
     held = state.held
     if held is None or held.version.digest == line.version.digest:
@@ -39,7 +39,7 @@ def of_held(state: State, line: Line) -> Save | None:
         return before_break(cause) if cause else None
     because = f"{line.version} went on without it"
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
-    return Save(because, concern, lag.parted_ms(state, line))
+    return Save(because, concern, lag.parted_ms(rules, state, line))
 
 
 def is_adopted_since(line: Line, held: Line) -> bool:
@@ -64,12 +64,12 @@ def of_live(rules: ReplicationRules, state: State, line: Line) -> Save | None:
     mine, record = state.version, state.provenance
     if record.phase is Phase.CRASHED:
         because = f"a power cut left these files; {line.version} is whole"
-        return Save(because, Concern.LEFTOVER, lag.untaken_ms(rules, state))
+        return Save(because, Concern.LEFTOVER, lag.parted_ms(rules, state, line))
     if continue_held(state) and state.held is not None:
         cause = break_after(line, state.held)
         concern = before_break(cause).concern if cause else Concern.LEFTOVER
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
-        return Save(because, concern, lag.parted_ms(state, line))
+        return Save(because, concern, lag.parted_ms(rules, state, line))
     if state.live.other_directory:
         return Save(
             "these files were on another disk, and may be older than the state", Concern.ALARM

@@ -172,14 +172,14 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def install(rules: ReplicationRules, state: State, line: Line) -> Make:
-    live, held = saving.of_live(rules, state, line), saving.of_held(state, line)
+    live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, line, live, held, unsaved)
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, line: Line) -> Make | None:
     """Wait while a leader may be about to go on with our files, or a stranger keeps writing."""
-    loses = saving.of_live(rules, state, line) or saving.of_held(state, line)
+    loses = saving.of_live(rules, state, line) or saving.of_held(rules, state, line)
     may_go_on = state.orphaned and not state.live.missing
     again = state.live.dirty and saves_too_often(rules, state)
     return None if loses and (may_go_on or again) else install(rules, state, line)

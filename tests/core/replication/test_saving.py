@@ -282,3 +282,19 @@ def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() 
     pool.connect(A, B)
     pool.wait(11_000)
     assert sorted(copy for copy, _ in pool.saved(A)) == [[1, 2], [7]]
+
+
+def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
+    """Seed 301744."""
+    pool = leading()
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.wait(60_000)
+    pool.write(A, 2)
+    pool.wait(11_000)
+    pool.disks[A].put(frozenset({1, 2, 3}), pool.now)
+    pool.reboot(A)
+    pool.lead(B, SECOND)
+    pool.start(A)
+    pool.wait(6_000)
+    assert sorted(pool.saved(A)) == [([1, 2], ALARM), ([1, 2, 3], ALARM)]
