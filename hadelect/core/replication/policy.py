@@ -250,8 +250,12 @@ def on_controllee_started(state: Draft) -> None:
 
 
 def on_controllee_ended(state: Draft) -> None:
-    """Its last writes may be in no version yet, even if a snapshot is running."""
+    """Its last writes may be in no version yet, even if a snapshot is running.
+
+    They are taken without a backoff: until then, anybody's changes would pass for its own.
+    """
     state.leadership = replace(state.leadership, own_end=state.now)
+    state.job = replace(state.job, again_at=state.now)
     if state.shares_with and not state.writes:
         state.provenance = Provenance()
     elif state.provenance.phase is Phase.RUNNING:

@@ -26,7 +26,7 @@ from hadelect.core.replication.events import (
     Snapped,
 )
 from hadelect.core.replication.had_requests import ACCEPT
-from hadelect.core.replication.records import Phase
+from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
 from hadelect.core.replication.work import MOST_SAVES, backoff
 from hadelect.core.versions import Line, continues, newer
@@ -219,8 +219,10 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
     if event.failure is Failure.EMPTY:
         state.live = replace(state.live, missing=event.because, looked=True, dirty=True)
         provenance.on_missing(state)
-    elif isinstance(work, Snapshot) and event.failure is not Failure.UNSTABLE:
-        provenance.on_snapshot_failed(state)
+    elif isinstance(work, Snapshot):
+        after_end = LONG_AGO < state.leadership.own_end <= state.job.since
+        if after_end or event.failure is not Failure.UNSTABLE:  # Else our controllee may still run.
+            provenance.on_snapshot_failed(state)
     elif isinstance(work, Install) and event.failure is Failure.GONE:
         state.torn = state.torn or work.line == state.held
         if work.line == state.received:

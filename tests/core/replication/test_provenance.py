@@ -691,3 +691,20 @@ def test_a_break_that_is_found_during_a_snapshot_is_still_to_come() -> None:
     daemon.feed(events.SharesFiles((B,)))
     pool.run_controllee(A, AGAIN)
     assert stored(pool).gap is BreakCause.ADOPTED
+
+
+@pytest.mark.parametrize("fails_on", [False, True])
+def test_failed_snapshots_do_not_make_a_later_edit_the_schedulers(*, fails_on: bool) -> None:
+    """Seed 201965: the scheduler wrote too fast for a snapshot, and ended within the backoff."""
+    pool = leading()
+    daemon = pool.daemons[A]
+    daemon.fails[Snapshot] = Failure.UNSTABLE
+    pool.write(A, 2)
+    pool.wait(16_000)
+    if not fails_on:
+        daemon.fails.clear()
+    pool.pause(A, FIRST)
+    daemon.fails.clear()
+    daemon.put_live(7)
+    pool.wait(11_000)
+    assert [copy for copy, _ in pool.saved(B)] == [[1] if fails_on else [1, 2]]
