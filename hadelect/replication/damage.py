@@ -66,11 +66,15 @@ def _has_vanished(parts: StoreParts, draft: Draft, before: VersionRow) -> bool:
     """
     if before.entries - draft.entries < max(FEW, MOST_GONE * before.entries):
         return False
-    rows = draft.rows
-    top = [row for root in range(len(parts.roots)) for row in rows.below(before.id, root, b"")]
-    found = [(row, draft.at(row.root, row.path)) for row in top]
-    gone = [row for row, now in found if now is None or now.kind != row.kind]
-    return 2 * len(gone) > len(top) or any(row.kind == Kind.DIRECTORY for row in gone)
+    top = gone = 0
+    for root in range(len(parts.roots)):
+        for row in draft.rows.below(before.id, root, b""):
+            now = draft.at(row.root, row.path)
+            is_gone = now is None or now.kind != row.kind
+            if is_gone and row.kind == Kind.DIRECTORY:
+                return True
+            top, gone = top + 1, gone + is_gone
+    return 2 * gone > top
 
 
 def _count_emptied(parts: StoreParts, since: int, number: int) -> int:
