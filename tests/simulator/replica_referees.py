@@ -289,11 +289,15 @@ class ReplicaReferees:
         self._begun = Legacy(term, live, self.world.now)
 
     def goes_on_as(self, name: Name, term: Term) -> None:
-        """A leadership gets a higher term, perhaps while no tree of it runs."""
+        """A leadership gets a higher term, perhaps while no tree of it runs.
+
+        It has won against the other side of a split, whose writes are for referee 2.
+        """
         self.seen[name].led = max(self.seen[name].led, term)
         if term > self._begun.term and self.world.machines[name].tree is None:
             self._look_back(term)
             self._begun = Legacy(term, self.pool.stores[name].starts_on, self.world.now)
+            self._final = max(self._final, self._begun, key=lambda legacy: legacy.term)
 
     def tree_started(self, init: "Init", store: "ReplicaStore") -> None:
         name, live = init.name, store.live
