@@ -109,6 +109,7 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
     For a restored backup, a move to another disk, and a pool's first start. What they replace is
     saved. The scheduler must not run.
     """
+    await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(reason=reason))
 
 
@@ -147,13 +148,16 @@ async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply
 
 # --- Calls to the replication daemon ---
 
+SOCKET = "replication.sock"
+START_SECONDS = 10
+
 
 @asynccontextmanager
 async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
     """The replication daemon on this machine. Raises Failure."""
     pool = pool_of(source)
     await warn_of_hold(pool.control_socket)
-    socket = pool.state_dir / "replication.sock"
+    socket = pool.state_dir / SOCKET
     if problem := check_socket(socket):
         text = f"{problem.text}; {problem.remedy}"
         if problem.exit_code is Exit.NO_ANSWER:
@@ -164,6 +168,16 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
         raise Failure(text, problem.exit_code)
     async with channel_here(socket, "the replication daemon") as channel:
         yield StateStub(channel)
+
+
+async def _daemon_has_started(source: ConfigSource) -> None:
+    """`systemctl start` returns before the daemon listens."""
+    socket = pool_of(source).state_dir / SOCKET
+    for _ in range(START_SECONDS * 10):
+        problem = check_socket(socket)
+        if problem is None or problem.exit_code is not Exit.NO_ANSWER:
+            return
+        await asyncio.sleep(0.1)
 
 
 async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:

@@ -13,22 +13,14 @@ from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
 from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, until
 from tests.e2e.replicas import Replicas, scripts_in, write_scripts
 
 Replicated = Callable[..., Replicas]
 
 
 def adopt(host: Host) -> str:
-    """A daemon that has just started asks for a moment. Returns the answer."""
-
-    def adopted() -> str | None:
-        done = host.cli("state", "adopt", "--reason", "these are the right files")
-        early = "try again" in done.stderr or "no replication daemon answers" in done.stderr
-        assert early or done.returncode == 0, done.stderr
-        return None if early else done.stdout + done.stderr
-
-    return until(adopted, STARTS, host.tail)
+    """Also on a daemon that is just starting. Returns the answer."""
+    return typed(host, "state", "adopt", "--reason", "these are the right files")
 
 
 @pytest.mark.quick

@@ -1,7 +1,7 @@
 """What operators ask for: consent to a loss, and other content as the newest version."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import had_requests, lag, lines
+from hadelect.core.replication import had_requests, lag
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
@@ -34,32 +34,32 @@ def on_accept(state: Draft, asked: Accept) -> None:
 # --- `state restore` and `state adopt` ---
 
 
-def on_ask_restore(rules: ReplicationRules, state: Draft, asked: AskRestore) -> None:
-    if why_not := restore_refusal(rules, state):
+def on_ask_restore(state: Draft, asked: AskRestore) -> None:
+    if why_not := restore_refusal(state):
         state.do(Answer(asked.id, ok=False, text=why_not))
     else:
         state.restoring = asked
 
 
-def restore_refusal(rules: ReplicationRules, state: State) -> str:
+def restore_refusal(state: State) -> str:
     """Why we may not take the next version; empty if we may."""
     if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.role is Role.WRITING:
         return f"the controllee runs on these files: {STOP}"
-    if state.leads:
-        return ""
-    if state.leadership.exists:
-        return f"another member leads: {STOP}"
-    if not lines.has_heard_all(rules, state):
-        return "this daemon has just started, and waits for the others: try again in a moment"
-    return ""
+    return f"another member leads: {STOP}" if state.leadership.exists and not state.leads else ""
 
 
 def drop_waiting_restore(state: Draft) -> None:
     """Fail a restore that has not begun: later it would undo the controllee's writes."""
     if state.restoring is not None and not isinstance(state.job.work, Restore):
         on_restore_failed(state, "a controllee was started before it could begin")
+
+
+def check_waiting_restore(state: Draft) -> None:
+    """A new daemon may learn only now that another member leads."""
+    if state.leadership.exists and not state.leads:
+        drop_waiting_restore(state)
 
 
 def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:

@@ -113,6 +113,7 @@ def go_on(rules: ReplicationRules, state: Draft) -> Decision:
     reports.persist(state)
     had_requests.continue_prepare(rules, state)
     had_requests.continue_flush(rules, state)
+    orders.check_waiting_restore(state)
     reports.persist(state)
     work.begin_next(rules, state)
     reports.send_reports(rules, state)
@@ -138,7 +139,7 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
         case Accept():
             orders.on_accept(state, event)
         case AskRestore():
-            orders.on_ask_restore(rules, state, event)
+            orders.on_ask_restore(state, event)
         case Reloaded() | SharesFiles() | Warned():
             on_set_up_changed(rules, state, event)
         case _:

@@ -72,8 +72,9 @@ def cancel(state: Draft) -> None:
 
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
-    if state.restoring is not None:
-        return restore(rules, state, state.restoring)
+    if state.restoring is not None:  # Its version must be newer than those of the peers.
+        knows = state.leads or lines.has_heard_all(rules, state)
+        return restore(rules, state, state.restoring) if knows else None
     role, rested = state.role, state.now >= state.job.again_at
     match role:
         case Role.STANDBY:

@@ -801,12 +801,28 @@ def test_restore_on_a_member_that_lacks_the_newest() -> None:
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     crashed(pool)
-    assert restored(pool, B, f"{FIRST}.2").startswith("no: this daemon has just started")
     pool.wait(5_000)
     assert restored(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {term(1, B)}.1")
     pool.start(A)
     pool.wait(5_000)
     assert (pool.live(A), pool.disks[A].asides) == ([1], [{1, 2}])
+
+
+@pytest.mark.parametrize("other_leads", [False, True])
+def test_a_new_daemon_adopts_when_it_has_heard_the_others(*, other_leads: bool) -> None:
+    pool = leading()
+    if not other_leads:
+        pool.end()
+    pool.stop(B)
+    pool.disks[B].put(frozenset({7}), pool.now)
+    pool.start(B, connect=False)
+    pool.daemons[B].feed(events.AskRestore(8, None, "a backup"))
+    pool.wait(1_000)
+    assert not pool.daemons[B].answers
+    pool.connect(A, B)
+    pool.wait(5_000)
+    assert [answer.ok for answer in pool.daemons[B].answers] == [not other_leads]
+    assert pool.live(A) == ([1] if other_leads else [7])
 
 
 def test_restore_that_fails() -> None:
