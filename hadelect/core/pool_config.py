@@ -160,7 +160,7 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
     only: then its own list is out of date, as after a restored backup, and two schedulers run.
     """
     leading, mine = state.leading, state.record.config
-    if config.id == id_of(mine):
+    if config.id == id_of(mine) and not wins_tie(own, config, mine):
         if state.durable >= state.config_serial:
             state.do(Send(sender, HoldsConfig(config.id)))
         return
@@ -171,6 +171,14 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
     if leading and leading.offer and leading.offer.config == config:
         return  # Our own offer: it counts once all have it.
     take(own, state, sender, config)
+
+
+def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
+    """Mode none: two sides of a split can write different lists under one term and number.
+
+    Any order will do that both share. Without one, two leaders may refuse each other for ever.
+    """
+    return not own.counts_votes and mine is not None and config.now.voters > mine.now.voters
 
 
 def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:

@@ -1,5 +1,7 @@
 """The agreed configuration: lists and lease change while the pool runs."""
 
+import pytest
+
 from hadelect.core.effects import Answer, Persist, Record, Send
 from hadelect.core.events import (
     ChangePool,
@@ -417,6 +419,17 @@ def test_mode_none_a_leader_that_hears_its_own_offer_waits_for_the_others():
     offered = leader.state.leading.offer.config
     leader.hear(B, Hello(leader.rules.identity, "1", "x", config=offered))
     assert leader.state.record.config == known
+
+
+@pytest.mark.parametrize(("ours", "theirs", "role"), [(A, B, Role.PASSIVE), (B, A, Role.LEADER)])
+def test_mode_none_one_of_two_lists_with_the_same_number_wins(ours, theirs, role):
+    """Seed 205451: both sides of a split gave one seat to their leaders, and removed the other."""
+    leader = agreed(rules_of(ours, arbitration=Arbitration.NONE), theirs, C)
+    mine = config_of(ours, C, term=256, number=9)
+    leader.hear(C, Hello(leader.rules.identity, "1", "x", config=mine))
+    other = Hello(leader.rules.identity, "1", "y", config=config_of(theirs, C, term=256, number=9))
+    leader.feed(PeerRefused(theirs, "it is no member", other))
+    assert leader.role() is role
 
 
 def test_mode_none_a_leader_that_another_one_has_removed_stops():

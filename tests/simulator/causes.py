@@ -66,7 +66,9 @@ class Causes:
             if not rules.has_majority(self._reached_by(leaders[0])):
                 self.note("the leader has lost its majority")
         else:
-            living = [name for name in world.names if world.machines[name].daemon]
+            # Who is no member any more tells nobody of the others.
+            daemons = [world.machines[name].daemon for name in world.names]
+            living = [daemon.name for daemon in daemons if daemon and daemon.rules.is_voter]
             reach, is_whole = world.network.reach, world.network.is_whole
             reached = reach(living[0], living, is_whole) if living else []
             if any(name not in reached for name in living):
