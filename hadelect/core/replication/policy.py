@@ -225,7 +225,8 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     had, term = state.had, state.had.told.term
     lost = newer(state.known, state.version) and state.known != had.given_up
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
-    state.had = replace(had, flushing=flushing, given_up=None, preparing=None, refused="")
+    preparing = had.preparing if had.told.stopped else None  # HAD still waits for the answer.
+    state.had = replace(had, flushing=flushing, given_up=None, preparing=preparing, refused="")
     lag.on_started(rules, state)
     if had.told.stopped and state.provenance.phase is not Phase.COPY:
         state.provenance = replace(state.provenance, term=term)

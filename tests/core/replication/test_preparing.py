@@ -931,3 +931,14 @@ def test_who_is_removed_is_no_peer_any_more(failure: events.Failure | None) -> N
     one.rules = replace(one.rules, members=(A, B, C), seats=(0, 1, 2))
     one.feed(events.Reloaded())
     assert [peer.up for peer in one.state.peers] == [False, True]
+
+
+def test_a_prepare_outlasts_a_new_term_of_its_leadership() -> None:
+    """Seed 206157, mode none: the controllee waits for its restart while a split heals."""
+    pool = leading()
+    daemon = pool.daemons[A]
+    pool.pause(A, FIRST)
+    daemon.feed(events.Prepare(77, FIRST))
+    pool.tell(A, term(3), stopped=True)
+    pool.wait(6_000)
+    assert [done.ok for done in daemon.done if done.id == 77] == [True]
