@@ -1,6 +1,7 @@
 """What import-linter cannot say: what two packages live on, and what is not loaded."""
 
 import ast
+import re
 import sys
 from pathlib import Path
 
@@ -66,3 +67,10 @@ def test_had_hands_over_without_reading_the_configuration() -> None:
     """The daemon reads it; `hadelect had` becomes the supervisor before."""
     loaded = loaded_by("hadelect.cli.main, hadelect.cli.had")
     assert not {name for name in loaded if name.startswith(("hadelect.config", "hadelect.core"))}
+
+
+def test_nothing_needs_what_condas_python_lacks() -> None:
+    """It is built against an old C library."""
+    lacking = re.compile(r"os\.(pidfd_open|memfd_create|MFD_)|signal\.pidfd|fcntl\.F_\w*SEAL")
+    sources = (Path(__file__).parent.parent / "hadelect").rglob("*.py")
+    assert [source.name for source in sources if lacking.search(source.read_text())] == []

@@ -27,6 +27,7 @@ from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
 from hadelect.runtime.membership import rules_of
 from hadelect.runtime.net import tls
+from hadelect.supervisor.linux import lacks
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
 
@@ -84,6 +85,8 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
     Exits with 0 if all is well, 1 after warnings, 2 after errors, 3 if a file cannot be read.
     """
     try:
+        if because := lacks():
+            raise ConfigError([because])
         config = load_for_check(replace(source, member=member), port)
         found = (certificate_warnings, peer_names, missing_arping, place_warnings)
         warnings = [warning for look in found for warning in look(config)]

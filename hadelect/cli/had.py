@@ -15,6 +15,7 @@ import click
 
 from hadelect.cli.options import Command, ConfigSource, config_options
 from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.supervisor.linux import lacks
 
 
 def daemon_options(command: Command) -> Command:
@@ -52,6 +53,8 @@ def had(
     --reset-membership it starts nothing, unless systemd runs it.
     Exit code 78: the configuration, with every error on a line of its own.
     """
+    if because := lacks():
+        raise Failure(because, Exit.CONFIG)
     source = replace(source, member=member)
     arguments = _arguments(port, source)
     if reset_membership:

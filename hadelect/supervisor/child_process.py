@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import resource
 import signal
 from contextlib import contextmanager
 
 from hadelect.supervisor.fence import kill_each
-from hadelect.supervisor.linux import boottime_ms, children_of, die_with_parent, has_ended
+from hadelect.supervisor.linux import (
+    boottime_ms,
+    children_of,
+    die_with_parent,
+    has_ended,
+    memory_file,
+    pidfd_open,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -124,10 +130,10 @@ class Command:
         self.is_late = False
         self.pid, self.pidfd, self._output = 0, -1, -1
         try:
-            self._output = _memory_file()
+            self._output = memory_file("hadelect-output", _OUTPUT_BYTES)
             self.pid = (start or start_by_fork)(argv, environment, self._output)
             reaper.expect(self.pid)
-            self.pidfd = os.pidfd_open(self.pid)
+            self.pidfd = pidfd_open(self.pid)
         except OSError as error:
             if self._output >= 0:
                 os.write(self._output, f"cannot run {argv[0]}: {error.strerror}".encode())
@@ -185,13 +191,6 @@ class Command:
         read = os.pread(self._output, 4 * _MAX_LINE, max(0, end - 4 * _MAX_LINE))
         lines = read[:end].decode("utf-8", "replace").strip("\0 \r\n\t").splitlines()
         return "".join(c for c in lines[-1] if c.isprintable())[-_MAX_LINE:] if lines else ""
-
-
-def _memory_file() -> int:
-    fd = os.memfd_create("hadelect-output", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
-    os.ftruncate(fd, _OUTPUT_BYTES)
-    fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK)
-    return fd
 
 
 class SimpleReaper:

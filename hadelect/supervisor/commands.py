@@ -23,6 +23,7 @@ from hadelect.supervisor.linux import (
     die_with_parent,
     has_ended,
     name_process,
+    pidfd_open,
 )
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES, environment_pairs, optional_user
 
@@ -52,7 +53,7 @@ class _RunningCommand:
         self.id = number
         self.name = name
         self.pid = pid  # The monitor's.
-        self.pidfd = os.pidfd_open(pid)
+        self.pidfd = pidfd_open(pid)
         self.channel = channel
         self.is_reported = False  # The daemon was told how it ended.
         self.is_orphan = False  # Its daemon is gone.

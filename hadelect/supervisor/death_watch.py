@@ -16,13 +16,12 @@ from __future__ import annotations
 import _thread
 import ctypes
 import errno
-import fcntl
 import mmap
 import os
 import socket
 
 from hadelect.supervisor import packets
-from hadelect.supervisor.linux import raise_priority
+from hadelect.supervisor.linux import cannot_shrink, memory_file, raise_priority
 from hadelect.supervisor.packets import JunkError
 
 TYPE_CHECKING = False
@@ -52,9 +51,7 @@ class LifeMutex:
     """The daemon's main thread makes it and keeps it as long as it lives."""
 
     def __init__(self, supervisor_fd: int) -> None:
-        fd = os.memfd_create("hadelect-life", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
-        os.ftruncate(fd, _SIZE)
-        fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
+        fd = memory_file("hadelect-life", _SIZE)
         self._page = mmap.mmap(fd, _SIZE)
         self._word = ctypes.c_uint32.from_buffer(self._page)
         self.is_held = _futex_number() > 0 and self._hold()
@@ -131,7 +128,7 @@ def _page(packet: Packet) -> mmap.mmap:
     if len(packet.fds) != 1:
         raise JunkError(f"{MORTAL}: one descriptor is needed")
     try:
-        is_lasting = fcntl.fcntl(packet.fds[0], fcntl.F_GET_SEALS) & fcntl.F_SEAL_SHRINK
+        is_lasting = cannot_shrink(packet.fds[0])
         if not is_lasting or os.fstat(packet.fds[0]).st_size < _SIZE:
             raise JunkError(f"{MORTAL}: the page may shrink")
         return mmap.mmap(packet.fds[0], _SIZE)

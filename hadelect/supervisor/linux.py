@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import heapq
 import os
 import select
@@ -33,6 +34,11 @@ _PR_SET_TIMERSLACK = 29
 _PR_SET_CHILD_SUBREAPER = 36
 _TFD_TIMER_ABSTIME = 1
 _TFD_FLAGS = os.O_CLOEXEC | os.O_NONBLOCK
+_MFD_CLOEXEC_SEALING = 1 | 2
+_F_ADD_SEALS, _F_GET_SEALS = 1033, 1034
+_SEAL_SHRINK, _SEAL_GROW = 2, 4
+# The same on all architectures but Alpha and MIPS. glibc has these functions only from 2.36 on.
+_SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -49,11 +55,54 @@ class _TimerSpec(ctypes.Structure):
 
 
 def _call(name: str, *arguments: object) -> int:
-    result: int = getattr(_libc, name)(*arguments)
+    return _checked(name, getattr(_libc, name)(*arguments))
+
+
+def _system_call(name: str, *arguments: int) -> int:
+    return _checked(name, _libc.syscall(*map(ctypes.c_long, (_SYSTEM_CALLS[name], *arguments))))
+
+
+def _checked(name: str, result: int) -> int:
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{name}: {os.strerror(number)}")
     return result
+
+
+def lacks() -> str:
+    """What hadelect needs and this machine does not have, with the remedy; "" = nothing."""
+    try:
+        os.close(memory_file("hadelect-trial"))
+        pidfd = pidfd_open(os.getpid())
+        try:
+            kill(pidfd, 0)
+        finally:
+            os.close(pidfd)
+    except AttributeError:
+        return "the C library has no memfd_create; hadelect needs glibc 2.27 or later"
+    except OSError as error:
+        if error.errno not in SHORTAGE_ERRNOS:
+            return (
+                f"Linux {os.uname().release} refuses {error.strerror};"
+                " hadelect needs Linux 5.3 or later, and no seccomp filter against this call"
+            )
+    return ""
+
+
+# --- Files in memory. conda's Python has neither these calls nor those for pidfds ---
+
+
+def memory_file(name: str, size: int | None = None) -> int:
+    """With a size, it keeps that: so a mapping of it is safe, and it cannot fill the memory."""
+    fd = _call("memfd_create", name.encode(), _MFD_CLOEXEC_SEALING)
+    if size is not None:
+        os.ftruncate(fd, size)
+        fcntl.fcntl(fd, _F_ADD_SEALS, _SEAL_SHRINK | _SEAL_GROW)
+    return fd
+
+
+def cannot_shrink(fd: int) -> bool:
+    return bool(fcntl.fcntl(fd, _F_GET_SEALS) & _SEAL_SHRINK)
 
 
 # --- Clock ---
@@ -198,12 +247,16 @@ def _listed_children(pid: int) -> list[int]:
         return []
 
 
+def pidfd_open(pid: int) -> int:
+    return _system_call("pidfd_open", pid, 0)
+
+
 def pidfd_of(pid: int) -> int | None:
     """None if no process has this pid. If a thread has the number, the kernel answers EINVAL, or
     ENOENT (seen with Linux 6.18).
     """
     try:
-        return os.pidfd_open(pid)
+        return pidfd_open(pid)
     except OSError as error:
         if error.errno in (errno.ESRCH, errno.EINVAL, errno.ENOENT):
             return None
@@ -244,7 +297,7 @@ def has_ended(pidfd: int) -> bool:
 def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
     """Send a signal. Does nothing if the process has ended."""
     try:
-        signal.pidfd_send_signal(pidfd, number)
+        _system_call("pidfd_send_signal", pidfd, number, 0, 0)
     except ProcessLookupError:
         return
 

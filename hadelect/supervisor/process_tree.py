@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import select
-import signal
 import socket
 
 from hadelect.supervisor import fence, packets, previous_run, state_lock
@@ -20,6 +19,8 @@ from hadelect.supervisor.linux import (
     SHORTAGE_ERRNOS,
     describe_exit,
     enter_user_namespace,
+    kill,
+    pidfd_open,
     unshare,
 )
 
@@ -47,7 +48,7 @@ class Tree:
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
         self.kind = kind  # namespace, cgroup, subreaper or external.
         self.pid = pid  # The init's, as the supervisor sees it.
-        self.pidfd = os.pidfd_open(pid)
+        self.pidfd = pidfd_open(pid)
         self.channel = channel
         self.outputs = outputs  # Read ends of the controllee's stdout and stderr.
         self.cgroup = ""
@@ -121,7 +122,7 @@ class Tree:
     def _pidfd_inside(self, pid: int) -> int:
         """A pidfd of a process in this PID namespace; -1 if the pid is now another process's."""
         try:
-            pidfd = os.pidfd_open(pid)
+            pidfd = pidfd_open(pid)
         except OSError:
             return -1
         if _namespace(pid) == _namespace(self.pid) != "":
@@ -244,7 +245,7 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
         if kind == "namespace":
             tree.mounts = os.open(f"/proc/{tree.pid}/ns/mnt", os.O_RDONLY)
     except (OSError, NoFenceError) as error:
-        signal.pidfd_send_signal(tree.pidfd, signal.SIGKILL)
+        kill(tree.pidfd)
         os.waitpid(tree.pid, 0)
         tree.close()
         if isinstance(error, NoFenceError):

@@ -38,6 +38,7 @@ from hadelect.supervisor.linux import (
     boottime_ms,
     describe_exit,
     kill,
+    pidfd_open,
     raise_priority,
 )
 from hadelect.supervisor.packets import Body, JunkError, Packet
@@ -323,7 +324,7 @@ class Daemon:
             )
         finally:
             theirs.close()
-        self.pidfd = os.pidfd_open(self.pid)
+        self.pidfd = pidfd_open(self.pid)
         self.started_at = boottime_ms()
         self.gone_at = 0  # When we closed its socket; 0 = its packets are obeyed.
         self.has_ended = False

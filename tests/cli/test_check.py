@@ -1,6 +1,8 @@
 """`hadelect check config`: first line and exit code as monitoring plug-ins have them."""
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -186,3 +188,19 @@ def test_advice(good: Path, sets: list[str], said: str) -> None:
     code, output = run("--config", str(good), *(word for text in sets for word in ("--set", text)))
     assert code == 0
     assert said in output
+
+
+@pytest.mark.parametrize(("words", "code"), [(("check", "config"), 2), (("had",), 78)])
+def test_a_kernel_without_pidfds(words: tuple[str, ...], code: int) -> None:
+    """No kernel has a system call with this number."""
+    program = (
+        "from hadelect.supervisor import linux; linux._SYSTEM_CALLS['pidfd_open'] = 9999\n"
+        "from hadelect.cli.main import main; main()"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == code
+    assert "pidfd_open: Function not implemented; hadelect needs Linux 5.3" in " ".join(
+        (done.stdout + done.stderr).split()
+    )

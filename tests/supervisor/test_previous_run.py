@@ -142,7 +142,7 @@ def test_pid_is_a_threads_now(tmp_path: Path, thread: int) -> None:
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EINVAL, errno.ESRCH])
 def test_a_number_that_no_process_has(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """Kernels differ in how they say that a number is a thread's."""
-    monkeypatch.setattr(os, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
+    monkeypatch.setattr(linux, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
     assert linux.pidfd_of(7) is None
 
 

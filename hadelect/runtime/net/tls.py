@@ -21,6 +21,7 @@ import grpc.aio
 from hadelect.config.model import TlsSpec
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import dataclass, replace
+from hadelect.supervisor.linux import memory_file
 
 # --- The files of the certificate, and warnings for operators ---
 
@@ -309,7 +310,7 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
             f"HAD_TLS_CA: it holds no certificate ({_words(error)}); install that of the authority"
             " that signed the members'"
         ) from None
-    with os.fdopen(os.memfd_create("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
+    with os.fdopen(memory_file("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
         both.write(pair.cert + b"\n" + pair.key)
         both.flush()
         try:
