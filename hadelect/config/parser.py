@@ -319,8 +319,14 @@ class Language:
             self.followed.add(path.resolve())
         before = self._local_names()
         self.read_lines(text, path, depth)
-        if self._local_names() != before and not self._follows:
+        if self._local_names() != before and not self._follows and self._is_main_file(path):
             self._follow(path)
+
+    def _is_main_file(self, path: Path) -> bool:
+        """HTCondor's; not one that only includes it, whose later lines must win."""
+        found = [self.macros.find(name) for name in ("LOCAL_CONFIG_DIR", "LOCAL_CONFIG_FILE")]
+        defines = any(one is not None and one.place.source == str(path) for one in found)
+        return defines or path.name == "condor_config"
 
     def read_lines(self, text: str, path: Path, depth: int = 0) -> None:
         source = str(path)

@@ -47,6 +47,17 @@ def test_sample_names_the_negotiator(tmp_path: Path) -> None:
     )
 
 
+def test_lines_behind_an_include_win_against_htcondors_files(good: Path) -> None:
+    theirs = good.parent / "condor"
+    (theirs / "config.d").mkdir(parents=True)
+    (theirs / "condor_config").write_text(f"LOCAL_CONFIG_DIR = {theirs}/config.d\n")
+    (theirs / "config.d/10").write_text("HAD_RESTART_LIMIT = 5\nHAD_POOL = $(HAD_POOL)x\n")
+    more = f"HAD_POOL = p\ninclude : {theirs}/condor_config\nHAD_RESTART_LIMIT = 7\n"
+    good.write_text(good.read_text() + more)
+    config = load(good, [], {})
+    assert (config.restart_limit, config.pool) == (7, "px")
+
+
 def test_an_existing_pool(tmp_path: Path) -> None:
     """The lines that README.md gives, typed beside HTCondor's own files: the sample of today's
     manual says nothing of trust between hosts.
