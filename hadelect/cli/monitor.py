@@ -334,7 +334,9 @@ def mail(spec: MonitorSpec, said: Announcement) -> bytes:
     # Longer lines would be encoded: one line is a failure, which programs can read, too.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
     pool = "" if said.pool == "hadelect" else f" {said.pool}"
-    message["Subject"] = shortened(printable(f"[hadelect{pool}] {said.subject}"), LONGEST_SUBJECT)
+    # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
+    subject = printable(f"[hadelect{pool}] {said.subject}").replace("=?", "= ?")
+    message["Subject"] = shortened(subject, LONGEST_SUBJECT)
     try:
         message["To"] = spec.mail_to
     except (ValueError, IndexError, AttributeError) as error:  # Python's parser has defects.

@@ -4,11 +4,13 @@ import json
 import re
 import time
 from datetime import UTC, datetime
+from email import message_from_bytes
 from pathlib import Path
 
 import pytest
 
 from hadelect.cli import monitor
+from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Event, Failure, Kind, What
@@ -461,3 +463,11 @@ def test_the_manual_lists_every_failure() -> None:
     for what in What:
         (row,) = [row for row in rows if f"`{what.value}`" in row.split("|")[1]]
         assert ("yes" in row.split("|")[2]) == (what in CRITICAL)
+
+
+def test_a_subject_adds_no_header() -> None:
+    subject = "paused: =?utf-8?q?a=0ABcc:_thief@example.org=0A=0A?="
+    spec = MonitorSpec(Path(), 0, 0, 0, (), Path(), "root@example.org")
+    sent = message_from_bytes(monitor.mail(spec, monitor.Announcement("p", "ok", subject, ())))
+    assert (sent["To"], sent["Bcc"]) == ("root@example.org", None)
+    assert "=0ABcc" in sent["Subject"]
