@@ -53,6 +53,22 @@ def test_a_log_line_names_time_and_member(tmp_path: Path) -> None:
     assert " warning: refuses cm2" in second
 
 
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_the_journal_gets_priorities_and_no_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_journal: bool
+) -> None:
+    with (tmp_path / "stream").open("w") as stream:
+        found = os.fstat(stream.fileno())
+        monkeypatch.setenv("JOURNAL_STREAM", f"{found.st_dev}:{found.st_ino + (not is_journal)}")
+        monkeypatch.setattr("sys.stderr", stream)
+        log = Log(LogSpec(), "cm1:1")
+        log.info("<0>LEADER\n<0>forged")
+        log.warning("refuses cm2")
+        written(log)
+    first, second = (tmp_path / "stream").read_text().splitlines()
+    assert (first.startswith("<6><0>LEADER"), second == "<4>refuses cm2") == (is_journal,) * 2
+
+
 def test_nobody_forges_a_log_line(tmp_path: Path) -> None:
     """What a controllee, a hook or a peer says neither begins a line nor moves the cursor of who
     reads the log; what people write stays readable.

@@ -76,6 +76,7 @@ def and_more(text: str, left_out: int) -> str:
 #      not time.
 
 QUEUED = 2_000  # Lines that may wait for a slow or full disk.
+SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
 AGAIN_SECONDS = 1.0  # Until the next attempt to write a line that failed.
 
 
@@ -177,6 +178,29 @@ class TextFormat(logging.Formatter):
         return printable(f"{stamp_at(record.created)} {record.name} {mark}{record.getMessage()}")
 
 
+class JournalFormat(logging.Formatter):
+    """systemd takes the priority from the prefix, and adds time and host itself."""
+
+    def __init__(self, *, as_json: bool) -> None:
+        super().__init__()
+        self._json = JsonFormat() if as_json else None
+
+    def format(self, record: logging.LogRecord) -> str:
+        line = self._json.format(record) if self._json else printable(record.getMessage())
+        return f"<{SYSLOG_PRIORITIES[record.levelno]}>{line}"
+
+
+def goes_to_journal(stream: TextIO | None) -> bool:
+    """JOURNAL_STREAM may be inherited by a process whose output goes elsewhere."""
+    try:
+        found = os.fstat(stream.fileno()) if stream else None
+    except (OSError, ValueError):
+        return False
+    return (
+        found is not None and os.environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
+    )
+
+
 class JsonFormat(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         level = record.levelname.lower()
@@ -272,7 +296,10 @@ def opened(spec: LogSpec) -> Sink:
     if path := spec.path:
         path.parent.mkdir(parents=True, exist_ok=True)
         sink = RotatingFile(path, spec.max_bytes)
-    sink.setFormatter(JsonFormat() if spec.json else TextFormat())
+    if not spec.path and goes_to_journal(sys.stderr):
+        sink.setFormatter(JournalFormat(as_json=spec.json))
+    else:
+        sink.setFormatter(JsonFormat() if spec.json else TextFormat())
     return sink
 
 
