@@ -198,7 +198,7 @@ PROBES = "grpc.http2.bdp_probe"  # Pings that measure the size of the windows.
 def server_options() -> Options:
     return [
         ("grpc.so_reuseport", 0),  # A second daemon on this port must fail to start.
-        ("grpc.http2.min_recv_ping_interval_without_data_ms", 50),
+        ("grpc.http2.min_ping_interval_without_data_ms", 50),
         ("grpc.http2.max_ping_strikes", 0),
         ("grpc.max_receive_message_length", MAX_BYTES),
         ("grpc.max_concurrent_streams", 2048),
