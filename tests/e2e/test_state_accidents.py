@@ -78,6 +78,7 @@ def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
     pool.lab.never_two()
 
 
+@proves("odd_files", mode="majority")
 def test_odd_files_stop_nothing(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader = pool.running(scripts=10)
