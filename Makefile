@@ -12,6 +12,7 @@ SEEDS ?= 1000
 SOAK ?= 3600
 PYTEST ?=
 BENCH ?=
+ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
 PYTHON := $(BIN)/python
 # Core and simulator run on all cores, and who has nothing left to do takes over from who has. The others wait for
@@ -25,9 +26,10 @@ MORE := btrfs-progs faketime rsync xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
+MACHINES := debootstrap systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev demo test test-all check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb demo test test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -44,6 +46,10 @@ $(VENV)/developed: $(VENV)/installed
 	scripts/make-venv $(VENV) '.[dev]'
 	touch $@
 
+# dist/hadelect_*.deb, for the Debian or Ubuntu release of this machine.
+deb:
+	scripts/deb/build dist
+
 demo: install
 	$(BIN)/hadelect demo
 
@@ -59,6 +65,12 @@ test-all: dev check
 	$(PYTHON) -m pytest tests/core $(ALL) --cov --cov-report= $(PYTEST)
 	scripts/core-coverage $(BIN)/coverage
 	$(PYTHON) -m tests.everything $(PYTEST)
+
+# Debian 13 machines with systemd, HTCondor and Slurm, and the package. Needs root. ROOT is kept between runs.
+test-real: dev
+	scripts/debian-packages $(DEBIAN) $(MACHINES)
+	scripts/debian-root $(ROOT)
+	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 
 # One verb: format, lint, types, imports, generated code and tables without a diff.
 check: dev

@@ -7,9 +7,9 @@ Law: the running code is named correctly, even in a clone that was pulled and no
 import os
 import time
 
-RELEASE = "0.2.0"  # The next release, until its commit has the tag v0.2.0.
+RELEASE = "0.3.0"  # The next release, until its commit has the tag v0.3.0.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
-NOTED = "built_from"  # Beside this file: the same, from scripts/built-from at `make install`.
+NOTED = "built_from"  # Beside this file: the same, from scripts/built-from, at each build.
 
 
 def version() -> str:

@@ -14,7 +14,7 @@ from hadelect.runtime import member
 from tests.runtime.members import led, pool_of, until
 
 ROOT = Path(__file__).parent.parent
-RELEASE = "0.2.0"
+RELEASE = "0.3.0"
 FIRST, SECOND = "2026-12-20T12:53:00Z", "2026-12-21T07:05:00Z"
 
 
@@ -94,7 +94,7 @@ def test_two_builds_have_two_versions(clone: Clone) -> None:
 
 def test_a_clone_that_was_pulled_and_not_installed(clone: Clone) -> None:
     """The version follows the code that runs, and says that `make install` is missing."""
-    assert version_in(clone.home) == f"{RELEASE}.dev0+g{clone.first}"  # By pip alone.
+    assert version_in(clone.home) == f"{RELEASE}.dev0+g{clone.first}"
     clone.install()
     second = clone.commit(SECOND)
     pulled = version_in(clone.home)

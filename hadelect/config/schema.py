@@ -64,6 +64,15 @@ class Variable:
         """
         return self.kind in PRIVATE
 
+    @property
+    def allowed(self) -> str:
+        """For the manual."""
+        if self.kind is Kind.WORD:
+            return ", ".join(f"`{word}`" for word in self.words)
+        if self.low is not None and self.high is not None:
+            return f"{self.kind.value}, {self.low:g} to {self.high:g}"
+        return str(self.kind.value)
+
 
 LIVE, MEMBERSHIP, NEVER = Change.LIVE, Change.MEMBERSHIP, Change.NEVER
 NEXT_START = Change.NEXT_START

@@ -6,7 +6,7 @@ Usage: `python -m tests.config.variables_page FILE`. A test checks that the page
 import sys
 from pathlib import Path
 
-from hadelect.config.schema import VARIABLES, Kind, Variable
+from hadelect.config.schema import VARIABLES, Variable
 
 HEAD = """# Configuration variables
 
@@ -33,20 +33,12 @@ def _line(row: Variable) -> str:
     cells = (
         f"`{row.name}`",
         f"`{row.default}`" if row.default else "",
-        _allowed(row),
+        row.allowed,
         row.change.value,
         "yes" if row.equal else "",
         row.help,
     )
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
-
-
-def _allowed(row: Variable) -> str:
-    if row.kind is Kind.WORD:
-        return ", ".join(f"`{word}`" for word in row.words)
-    if row.low is not None and row.high is not None:
-        return f"{row.kind.value}, {row.low:g} to {row.high:g}"
-    return str(row.kind.value)
 
 
 if __name__ == "__main__":
