@@ -353,7 +353,7 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
         return
     if named := [name for name in listed if name in ours]:
         said = f"{variable}: condor_master starts {' and '.join(named)} beside hadelect"
-        remedy = "take that out on all central managers, and run condor_restart there"
+        remedy = "take that out on all central managers, and run condor_reconfig there"
         settings.warnings.append(str(Finding(found.place, said, remedy)))
 
 

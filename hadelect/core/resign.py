@@ -131,7 +131,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
         return f"{rules.me} leads already"
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
-    if rules.primary == rules.me and not asked.force:
+    if rules.primary == rules.me and not (asked.force or state.fitness.unready):
         return f"{rules.me} is the primary and would take its place back at once; drain it instead"
     if asked.to in rules.identity.witnesses:
         return f"{asked.to} is a witness, which never leads"

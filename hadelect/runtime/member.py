@@ -24,7 +24,7 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event, ForeignControllee, ReadinessChanged, Reloaded
+from hadelect.core.events import Event, ForeignControllee, Handover, ReadinessChanged, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import Controllee, Hello, Message
@@ -231,7 +231,8 @@ class Member:
             self._task(part)
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._task(self._ad.keep())
-            self._task(keep_asking(lambda: self.config, lambda: self.driver.state, self._ready))
+            config, state = lambda: self.config, lambda: self.driver.state
+            self._task(keep_asking(config, state, self._ready, self._hand_over))
         lasting = set(self._tasks)
         while not self.driver.ended.done():
             waited = {self.driver.ended, *lasting}
@@ -289,6 +290,12 @@ class Member:
     def _ready(self, because: str) -> None:
         if because != self.driver.state.fitness.unready:
             self.hear(ReadinessChanged(because))
+
+    async def _hand_over(self, to: str, because: str) -> bool:
+        answer = await self.driver.ask(
+            lambda number: Handover(number, Name(to), because), "hadelect"
+        )
+        return answer.ok
 
     async def _log_status(self) -> None:
         while True:

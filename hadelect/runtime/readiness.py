@@ -1,8 +1,7 @@
-"""Asks on a member that does not lead whether the scheduler would be of use there yet.
+"""Asks whether the scheduler would be of use on this member.
 
-<X>_READY is the administrator's command for that. condor_negotiator has a check of its own: after a
-boot, the collector beside it is empty until all machines have reported again, and it would match
-nothing for minutes.
+<X>_READY is the administrator's command for that; it runs on standbys. condor_negotiator has a
+check of its own (collectors.py), which also moves it away from an empty collector.
 
 Law: nothing waits for the answer. A member that is not ready comes last in an election, but it
      leads if there is no other.
@@ -10,37 +9,64 @@ Law: nothing waits for the answer. A member that is not ready comes last in an e
 
 import asyncio
 import os
-import shutil
 import subprocess
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from hadelect.config.errors import printable
-from hadelect.config.model import Config, ErrandSpec
+from hadelect.config.model import Address, Config, ErrandSpec
 from hadelect.core.state import State
+from hadelect.runtime import collectors
 from hadelect.runtime.threads import in_a_daemon_thread
 
 UNKNOWN = "not asked yet"
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0  # Until the next question.
+LEADER_SECONDS = 3.0
 NEGOTIATOR = "condor_negotiator"
-ENOUGH = 0.8  # Of the ads that the leader's collector has.
-ANSWER_SECONDS = 20.0  # For condor_status.
+
+Tell = Callable[[str], None]  # Gets why the scheduler would be of no use here; "" = it would.
+HandOver = Callable[[str, str], Awaitable[bool]]  # To whom, and why. Whether it was accepted.
 
 
 async def keep_asking(
-    config: Callable[[], Config], state: Callable[[], State], tell: Callable[[str], None]
+    config: Callable[[], Config], state: Callable[[], State], tell: Tell, hand_over: HandOver
 ) -> None:
-    """`tell` gets why the scheduler would be of no use here yet; "" = it would."""
     if _is_asked(config()):
         tell(UNKNOWN)
     while True:
         leads, leader = state().leading is not None, state().leader or ""
+        if leads and config().ready is None and _runs_negotiator(config()):
+            await _leave_empty_collector(config(), tell, hand_over)
+            await asyncio.sleep(LEADER_SECONDS)
+            continue
         because, gap = "", READY_SECONDS
         if not leads and _is_asked(config()):
             because = await _ask(config(), leader)
             gap = UNREADY_SECONDS if because else READY_SECONDS
         tell(because)
         await asyncio.sleep(UNKNOWN_SECONDS if because == UNKNOWN else gap)
+
+
+async def _leave_empty_collector(config: Config, tell: Tell, hand_over: HandOver) -> None:
+    """It asks twice: a user's first jobs reach one collector a moment before the other."""
+    better = await _could_match_instead(config)
+    if better:
+        await asyncio.sleep(LEADER_SECONDS)
+        better = await _could_match_instead(config)
+    because = f"the collector on {config.me.host} knows no slots or no idle jobs, and another does"
+    tell(because if better else "")
+    for member in better:
+        if await hand_over(member.name, because):
+            return
+
+
+async def _could_match_instead(config: Config) -> list[Address]:
+    try:
+        return await in_a_daemon_thread(
+            "readiness", lambda: collectors.could_match_instead(config.me, config.members)
+        )
+    except OSError:
+        return []
 
 
 async def _ask(config: Config, leader: str) -> str:
@@ -63,7 +89,7 @@ def why_not(config: Config, leader: str) -> str:
     """Runs in a thread. `leader`: its entry in HAD_LIST, or ""."""
     if config.ready is not None:
         return _said_by(config.ready, config, leader)
-    return _lacks_ads(config, leader.rpartition(":")[0].strip("[]")) if leader else UNKNOWN
+    return collectors.lacks_ads(config.me, config.members) if leader else UNKNOWN
 
 
 def _said_by(command: ErrandSpec, config: Config, leader: str) -> str:
@@ -86,38 +112,3 @@ def _said_by(command: ErrandSpec, config: Config, leader: str) -> str:
         return ""
     last = (done.stdout + done.stderr).strip().rpartition("\n")[2]
     return printable(last[:200]) or f"{command.name} ended with exit code {done.returncode}"
-
-
-# --- HTCondor ---
-
-
-def _lacks_ads(config: Config, leader: str) -> str:
-    program = shutil.which("condor_status")
-    if program is None or leader == config.me.host:
-        return ""
-    theirs = _ads(program, leader)
-    ours = _ads(program, config.me.host) if theirs else 0
-    if theirs is None or (ours is not None and ours >= ENOUGH * theirs):
-        return ""  # Nothing to compare with: the leader's collector may be gone.
-    known = "does not answer" if ours is None else f"knows {ours} of {theirs} machines and queues"
-    return f"the collector on {config.me.host} {known}"
-
-
-def _ads(program: str, host: str) -> int | None:
-    """How many startds and schedds the collector there knows; None = it does not answer."""
-    found = 0
-    for kind in ("-startd", "-schedd"):
-        try:
-            done = subprocess.run(
-                [program, "-pool", host, kind, "-af", "Name"],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=ANSWER_SECONDS,
-                check=False,
-            )
-        except subprocess.TimeoutExpired:
-            return None
-        if done.returncode:
-            return None
-        found += len(done.stdout.splitlines())
-    return found

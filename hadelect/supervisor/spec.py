@@ -36,6 +36,12 @@ NOT_FOR_CONTROLLEES = (
 # HTCondor's daemons trust the other children of their condor_master without a handshake. A
 # negotiator that is no such child tries this with the collector beside it and is refused, for 98 s.
 FAMILY_SESSION = "_CONDOR_SEC_USE_FAMILY_SESSION"
+# A negotiator asks the collector beside it, not a random one that may be dead (37 s without a
+# match). And it sends no accounting ads, for which it would wait 25 s for a dead collector.
+FOR_NEGOTIATORS = {
+    "_CONDOR_HAD_USE_PRIMARY": "True",
+    "_CONDOR_NEGOTIATOR_ADVERTISE_ACCOUNTING": "False",
+}
 
 
 class ConfigurationError(Exception):
@@ -129,8 +135,11 @@ class Spec:
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
         kept.update(self.environment)
-        if self.is_condor_daemon and FAMILY_SESSION not in map(str.upper, kept):
-            kept[FAMILY_SESSION] = "False"
+        defaults = {FAMILY_SESSION: "False"} if self.is_condor_daemon else {}
+        if self.argv and os.path.basename(self.argv[0]) == "condor_negotiator":
+            defaults |= FOR_NEGOTIATORS
+        named = set(map(str.upper, kept))
+        kept.update({name: value for name, value in defaults.items() if name not in named})
         kept.update(
             HADELECT_TERM=str(term),
             HADELECT_MEMBER=self.member,

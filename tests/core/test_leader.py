@@ -12,6 +12,7 @@ from hadelect.core.events import (
     PeerRefused,
     Persisted,
     PersistFailed,
+    ReadinessChanged,
     Retry,
     Shutdown,
     SupervisorReady,
@@ -921,6 +922,13 @@ def test_what_an_old_term_ended_with_is_not_the_new_one() -> None:
     member = leader_of(rules_of(), B, C)
     assert member.feed(dead(7)) == ()
     assert member.role() is Role.LEADER
+
+
+def test_a_primary_that_is_not_ready_may_hand_over() -> None:
+    """It does not ask for its place until it is ready."""
+    leader = leader_of(primary_rules(A), B, C)
+    leader.feed(ReadinessChanged("its collector is empty"))
+    assert of(leader.feed(Handover(1, B, "why")), Stop)
 
 
 def test_a_handover_away_from_a_fit_primary_is_refused() -> None:

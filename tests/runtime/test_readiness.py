@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from hadelect.config.model import ErrandSpec
+from hadelect.config.model import Address, ErrandSpec
 from hadelect.runtime import readiness
 from hadelect.runtime.readiness import UNKNOWN, keep_asking, why_not
 
@@ -16,8 +16,9 @@ LEADER = "cm2:51450"
 
 
 def member(*argv, ready=None):
-    me = SimpleNamespace(name="cm1:51450", host="cm1")
-    return SimpleNamespace(me=me, ready=ready, controllee=SimpleNamespace(argv=argv))
+    members = [Address(f"cm{number}:51450", f"cm{number}", 51450) for number in (1, 2, 3)]
+    controllee = SimpleNamespace(argv=argv)
+    return SimpleNamespace(me=members[0], members=members, ready=ready, controllee=controllee)
 
 
 def asks(line, timeout=60.0):
@@ -42,12 +43,15 @@ def test_a_command_that_hangs():
 
 @pytest.fixture
 def condor(tmp_path: Path, monkeypatch):
-    """Sets how many ads each collector has; without a number it does not answer."""
+    """Sets how many slots and users each collector knows; without numbers it does not answer."""
 
-    def ads(**known: int) -> None:
-        cases = "".join(f"  {host}) seq {count} ;;\n" for host, count in known.items())
+    def ads(**known: tuple[int, int]) -> None:
+        cases = "".join(
+            f"  {host}-submitters) seq {users} ;;\n  {host}-*) seq {slots} ;;\n"
+            for host, (slots, users) in known.items()
+        )
         script = tmp_path / "condor_status"
-        script.write_text(f'#!/bin/sh\ncase "$2" in\n{cases}  *) exit 1 ;;\nesac\n')
+        script.write_text(f'#!/bin/sh\ncase "$2$3" in\n{cases}  *) exit 1 ;;\nesac\n')
         script.chmod(0o755)
 
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
@@ -60,10 +64,17 @@ NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
 @pytest.mark.parametrize(
     ("known", "because"),
     [
-        ({"cm1": 90, "cm2": 100}, ""),
-        ({"cm1": 3, "cm2": 100}, "the collector on cm1 knows 6 of 200 machines and queues"),
-        ({"cm2": 100}, "the collector on cm1 does not answer"),
-        ({"cm1": 3}, ""),
+        ({"cm1": (90, 1), "cm2": (100, 1)}, ""),
+        (
+            {"cm1": (3, 1), "cm2": (0, 0), "cm3": (100, 1)},
+            "the collector on cm1 knows 3 of 100 slots",
+        ),
+        (
+            {"cm1": (99, 0), "cm2": (99, 1)},
+            "the collector on cm1 knows 0 of 1 users with idle jobs",
+        ),
+        ({"cm2": (100, 1)}, "the collector on cm1 does not answer"),
+        ({"cm1": (3, 0)}, ""),
     ],
 )
 def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, because):
@@ -78,9 +89,16 @@ def test_without_condor_status_nothing_is_asked(monkeypatch):
 
 
 async def told(config, state, number):
-    """The first answers that the member gets."""
+    """The first answers that the member gets, and to whom it shall hand over. cm2 is drained."""
     answers: asyncio.Queue = asyncio.Queue()
-    asking = asyncio.create_task(keep_asking(lambda: config, lambda: state, answers.put_nowait))
+
+    async def hand_over(to, _):
+        answers.put_nowait(to)
+        return to != "cm2:51450"
+
+    asking = asyncio.create_task(
+        keep_asking(lambda: config, lambda: state, answers.put_nowait, hand_over)
+    )
     found = [await answers.get() for _ in range(number)]
     asking.cancel()
     with contextlib.suppress(asyncio.CancelledError):
@@ -102,3 +120,23 @@ def test_a_command_that_cannot_be_run_is_named(monkeypatch):
     monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)
     said = asyncio.run(told(broken, SimpleNamespace(leading=None, leader=LEADER), 2))
     assert "cannot be asked" in said[1]
+
+
+EMPTY = "the collector on cm1 knows no slots or no idle jobs, and another does"
+
+
+@pytest.mark.parametrize(
+    ("known", "expected"),
+    [
+        ({"cm1": (9, 0), "cm2": (9, 1), "cm3": (9, 1)}, [EMPTY, "cm2:51450", "cm3:51450"]),
+        ({"cm3": (9, 1)}, [EMPTY, "cm3:51450"]),
+        ({"cm1": (1, 1), "cm3": (9, 9)}, ["", ""]),
+        ({"cm1": (0, 0), "cm3": (9, 0)}, ["", ""]),
+    ],
+    ids=["no queue", "no collector", "it can match", "nobody could"],
+)
+def test_a_negotiator_leaves_a_collector_that_sees_no_work(condor, monkeypatch, known, expected):
+    condor(**known)
+    monkeypatch.setattr(readiness, "LEADER_SECONDS", 0.0)
+    leader = SimpleNamespace(leading=object(), leader="cm1:51450")
+    assert asyncio.run(told(NEGOTIATOR, leader, 1 + len(expected))) == [UNKNOWN, *expected]

@@ -12,7 +12,7 @@ from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.runtime.supervisor_client import configure_body
 from hadelect.supervisor.linux import boottime_ms
-from hadelect.supervisor.spec import FAMILY_SESSION, Spec
+from hadelect.supervisor.spec import FAMILY_SESSION, FOR_NEGOTIATORS, Spec
 from tests.runtime.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 
@@ -72,13 +72,13 @@ NEGOTIATOR = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator", "-f"))
 @pytest.mark.parametrize(
     ("controllee", "expected"),
     [
-        (NEGOTIATOR, {FAMILY_SESSION: "False"}),
+        (NEGOTIATOR, {FAMILY_SESSION: "False", **FOR_NEGOTIATORS}),
         (ControlleeSpec("Negotiator", ("/usr/local/sbin/a-script",)), {FAMILY_SESSION: "False"}),
         (ControlleeSpec("SCHEDD", ("/usr/sbin/condor_schedd",)), {FAMILY_SESSION: "False"}),
         (ControlleeSpec("MASTER", ("/usr/sbin/condor_master",)), {}),
         (ControlleeSpec("SLURMCTLD", ("/usr/sbin/slurmctld",)), {}),
         *(
-            (replace(NEGOTIATOR, environment=((own, "True"),)), {own: "True"})
+            (replace(NEGOTIATOR, environment=((own, "True"),)), {own: "True", **FOR_NEGOTIATORS})
             for own in (FAMILY_SESSION, FAMILY_SESSION.lower())
         ),
     ],
