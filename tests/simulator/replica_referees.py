@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Emit, ErrandDone, Matter
 from hadelect.core.versions import BreakCause, Version, newer
-from hadelect.core.vocabulary import Arbitration, CommandKind, Name, Role, Term
+from hadelect.core.vocabulary import TERM_STRIDE, Arbitration, CommandKind, Name, Role, Term
 from tests.simulator.contents import FAILED_MS, NOTHING, UNSEEN_MS, Content, Contents, Legacy, Seen
 
 if TYPE_CHECKING:
@@ -439,10 +439,16 @@ class ReplicaReferees:
         return min(final.at, self._given_up_at.get(final.term, final.at))
 
     def _is_unheard(self, daemon: "ReplicationDaemon") -> bool:
-        """Mode none: nobody within its reach knows of the last leadership."""
-        known, mode = daemon.before_start.known, daemon.machine.rules.identity.arbitration
-        heard = max(daemon.state.terms.highest_foreign, known.term if known else 0)
-        return mode is Arbitration.NONE and heard < self._final.term
+        """Mode none: nobody within its reach knows of the last leadership.
+
+        A higher term of another member tells nothing of it.
+        """
+        if daemon.machine.rules.identity.arbitration is not Arbitration.NONE:
+            return False
+        known, state, last = daemon.before_start.known, daemon.state, self._final.term
+        heard = [state.terms.highest_foreign, *[match.led for match in state.lag.matches]]
+        heard += [known.term] if known else []
+        return not any(term >= last and (term - last) % TERM_STRIDE == 0 for term in heard)
 
     def _has_told(self, seen: Seen, daemon: "ReplicationDaemon") -> None:
         if seen.owes and daemon.alive and not daemon.stopped:
