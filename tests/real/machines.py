@@ -1,0 +1,252 @@
+"""Debian machines with systemd as PID 1, each with a disk that loses unsynced writes.
+
+They are on one bridge in a network namespace of its own, with no route out. Needs root.
+"""
+
+import contextlib
+import fcntl
+import os
+import secrets
+import signal
+import struct
+import subprocess
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.e2e.lab import until
+
+DOMAIN = "example.org"
+SUBNET = "10.0.0"
+BOOT_SECONDS = 120
+FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
+ENVIRONMENT = (
+    "HOME=/root",
+    "LANG=C.UTF-8",
+    "COLUMNS=200",
+    "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
+)
+
+# In a mount namespace of its own, so that the disk goes with the machine. /var is not on the
+# overlay, which cannot rename the directories of its lower layer.
+BOOT = """
+mount -o loop disk.img disk
+mount -t overlay overlay -o "lowerdir=$ROOT,upperdir=disk/upper,workdir=disk/work" root
+mount --bind disk/var root/var
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs tmpfs /run
+SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --boot --directory=root \
+    --machine="$NAME" --register=no --keep-unit --capability=CAP_NET_ADMIN \
+    --network-namespace-path=/proc/self/ns/net --resolv-conf=off --timezone=off --link-journal=no \
+    --console=read-only --bind="$SHARED:/shared"
+"""
+
+
+def run(*words: object) -> str:
+    done = subprocess.run(list(map(str, words)), capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+class Machine:
+    def __init__(self, site: "Site", name: str, number: int) -> None:
+        self.site, self.name, self.number = site, name, number
+        self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
+        self.home, self.cgroup = site.home / name, site.cgroup / name
+        self.init = 0  # The pid of its systemd; 0 while it is off.
+        self._namespace = f"{site.prefix}-{name}"
+        self._nspawn: subprocess.Popen[bytes] | None = None
+
+    def __str__(self) -> str:
+        return self.name
+
+    def make_disk(self) -> None:
+        content = self.home / "content"
+        for name in ("disk", "root", "content/work", "content/upper/etc/network"):
+            (self.home / name).mkdir(parents=True)
+        run("cp", "-a", self.site.root / "var", content)
+        hosts = [f"{one.address} {one.full_name} {one}" for one in self.site.machines]
+        files = {
+            "hostname": self.name,
+            "machine-id": secrets.token_hex(16),
+            "resolv.conf": "",
+            "hosts": "\n".join(["127.0.0.1 localhost", f"{SUBNET}.100 slurm-head", *hosts]),
+            "network/interfaces": "auto lo eth0\niface lo inet loopback\n"
+            f"iface eth0 inet static\n  address {self.address}/24",
+        }
+        for name, text in files.items():
+            (content / "upper/etc" / name).write_text(text + "\n")
+        run("mkfs.ext4", "-q", "-i", 8192, "-d", content, self.home / "disk.img", "2G")
+        run("rm", "-rf", content)
+
+    # -- power and cable -------------------------------------------------------------------------
+
+    def boot(self) -> None:
+        """In a new network namespace: no socket of its last life answers."""
+        run("ip", "netns", "add", self._namespace)
+        card = ("name", "eth0", "address", f"02:00:00:00:00:{self.number:02x}")
+        self.site.link("add", self.name, "type", "veth", "peer", *card, "netns", self._namespace)
+        self.mend()
+        self.cgroup.mkdir()
+        enter = f"nsenter --net=/run/netns/{self._namespace} unshare --mount"
+        script = f'echo $$ > {self.cgroup}/cgroup.procs && exec {enter} sh -ec "$0"'
+        site = self.site
+        names = {"NAME": self.name, "ROOT": str(site.root), "SHARED": str(site.shared)}
+        with (self.home / "console").open("a") as console:
+            self._nspawn = subprocess.Popen(
+                ["sh", "-c", script, BOOT],
+                cwd=self.home,
+                env={"PATH": os.environ["PATH"], **names},
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+                start_new_session=True,
+            )
+        self.init = until(self._find_init, BOOT_SECONDS, (self.home / "console").read_text)
+        self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
+
+    def _find_init(self) -> int | None:
+        with contextlib.suppress(OSError, ValueError):
+            return min(
+                map(int, (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split())
+            )
+        return None
+
+    def reboot(self) -> None:
+        self.sh("systemctl reboot", code=None)
+        self._has_ended()
+        self.boot()
+
+    def cut(self) -> None:
+        self.site.link("set", self.name, "nomaster")
+
+    def mend(self) -> None:
+        self.site.link("set", self.name, "master", "br0", "up")
+
+    def freeze(self) -> None:
+        """The first instant of a power cut: nobody hears its sockets close."""
+        self.cut()
+        (self.cgroup / "payload/cgroup.freeze").write_text("1")
+
+    def power_off(self) -> None:
+        self.freeze()
+        init, var = self.init, self.path("/var")
+        self.init = 0
+        device = run("losetup", "-nO", "NAME", "-j", self.home / "disk.img").strip()
+        fd = os.open(var, os.O_RDONLY)
+        try:
+            assert os.fstat(fd).st_dev == Path(device).stat().st_rdev, "this is not its own disk"
+            fcntl.ioctl(fd, FS_IOC_SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
+        finally:
+            os.close(fd)
+            os.kill(init, signal.SIGKILL)
+        self._has_ended()
+
+    def remove(self) -> None:
+        if self.init:
+            self.power_off()
+        elif self._nspawn is not None:  # It never came up.
+            self._nspawn.terminate()
+            self._has_ended()
+        (self.home / "disk.img").unlink(missing_ok=True)
+
+    def _has_ended(self) -> None:
+        assert self._nspawn is not None
+        self._nspawn.wait(300)
+        self.init, self._nspawn = 0, None
+        self.site.link("delete", self.name)
+        run("ip", "netns", "delete", self._namespace)
+        run("find", self.cgroup, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")
+        image = self.home / "disk.img"
+        until(lambda: not run("losetup", "-j", image), 60, lambda: f"{image} is still in use")
+
+    # -- inside ----------------------------------------------------------------------------------
+
+    def path(self, inside: str) -> Path:
+        return Path(f"/proc/{self.init}/root{inside}")
+
+    def command(self, script: str) -> list[str]:
+        assert self.init, f"{self} is off"
+        enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-r", "-w")
+        return [*enter, "env", "-i", *ENVIRONMENT, "bash", "-ec", script]
+
+    def tried(self, script: str, given: str = "") -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            self.command(script),
+            input=given,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+
+    def sh(self, script: str, code: int | None = 0) -> str:
+        """What root's shell prints. `code`: its exit code; None allows any."""
+        done = self.tried(script)
+        assert code in {None, done.returncode}, f"{self}# {script}\n{done.stdout}"
+        return done.stdout
+
+    def write(self, name: str, text: str) -> None:
+        assert self.tried(f'mkdir -p "$(dirname {name})"; cat > {name}', text).returncode == 0
+
+    def wait_for(self, script: str, seconds: float = BOOT_SECONDS) -> None:
+        def succeeds() -> bool:
+            return self.tried(f"{{ {script}; }} || {{ sleep 0.5; false; }}").returncode == 0
+
+        until(succeeds, seconds, lambda: f"{self}# {script}\n{self.tried(script).stdout}")
+
+    def pids_of(self, program: str) -> list[int]:
+        """Of its services' living processes with this name, as the host numbers them."""
+        found = []
+        for top, _, _ in os.walk(self.cgroup / "payload/system.slice") if self.init else ():
+            with contextlib.suppress(OSError):
+                found += [int(pid) for pid in Path(top, "cgroup.procs").read_text().split()]
+        return [pid for pid in found if _name_of(pid) == program[:15]]
+
+
+def _name_of(pid: int) -> str:
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/comm").read_text().strip()
+    return ""
+
+
+class Site:
+    """Some machines, and a directory /shared that all of them mount."""
+
+    def __init__(self, home: Path, root: Path, names: Sequence[str]) -> None:
+        self.home, self.root, self.shared = home, root, home / "shared"
+        self.prefix = f"hadelect-{os.getpid()}-{secrets.token_hex(2)}"
+        self.cgroup = Path(run("findmnt", "-nt", "cgroup2", "-o", "TARGET").split()[0], self.prefix)
+        self.machines = [Machine(self, name, number) for number, name in enumerate(names, 1)]
+
+    def link(self, *words: str) -> None:
+        run("ip", "-n", self.prefix, "link", *words)
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        self.shared.mkdir()
+        with contextlib.ExitStack() as made:
+            self.cgroup.mkdir()
+            made.callback(self.cgroup.rmdir)
+            run("ip", "netns", "add", self.prefix)
+            made.callback(run, "ip", "netns", "delete", self.prefix)
+            self.link("add", "br0", "up", "type", "bridge")
+            for machine in self.machines:
+                made.callback(machine.remove)
+                machine.make_disk()
+                machine.boot()
+            yield
+
+
+def on_all(machines: Sequence[Machine], script: str) -> list[str]:
+    """At the same time."""
+    with ThreadPoolExecutor(len(machines)) as threads:
+        return list(threads.map(lambda machine: machine.sh(script), machines))
+
+
+def power_cut(machines: Sequence[Machine]) -> None:
+    for machine in machines:
+        machine.freeze()
+    for machine in machines:
+        machine.power_off()

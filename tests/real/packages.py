@@ -1,0 +1,63 @@
+"""The package of this checkout, built on the machines' own Debian release."""
+
+import fcntl
+import hashlib
+import os
+import shutil
+import ssl
+import tempfile
+from pathlib import Path
+
+from tests.real.machines import run
+
+CHECKOUT = Path(__file__).parents[2]
+SHIPPED = ("hadelect", "deploy", "scripts", "docs", "*.md", "LICENSE", "Makefile", "pyproject.toml")
+
+# The root file system is never written. This has the host's network, for pip; no service starts.
+BUILD = """
+cd "$1"
+mount -t overlay overlay -o "lowerdir=$2,upperdir=upper,workdir=work" root
+mount -t proc proc root/proc
+cp /etc/hosts /etc/resolv.conf root/etc/
+echo "hosts: files dns" > root/etc/nsswitch.conf
+shift 2
+chroot root env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@" make -C /source deb
+"""
+
+
+def built(root: Path, *, later: bool = False) -> Path:
+    """Kept beside `root` until a file changes. `later`: as if of a commit one minute later."""
+    run(CHECKOUT / "scripts/built-from")
+    listed = run("git", "-C", CHECKOUT, "ls-files", "-coz", "--exclude-standard", *SHIPPED)
+    names = [name for name in listed.split("\0") if (CHECKOUT / name).is_file()]
+    at, commit, *_ = (CHECKOUT / "hadelect/built_from").read_text().split()
+    noted = f"{int(at) + 60 * later} {commit}\n"
+    digest = hashlib.sha256(b"".join((CHECKOUT / name).read_bytes() for name in names))
+    kept = root.parent / ("later-package" if later else "package")
+    stamp, wanted = kept / "made-of", f"{digest.hexdigest()} {noted}"
+    with (root.parent / "packages.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not stamp.exists() or stamp.read_text() != wanted:
+            shutil.rmtree(kept, ignore_errors=True)
+            _build(root, names, noted, kept)
+            stamp.write_text(wanted)
+    (package,) = kept.glob("*.deb")
+    return package
+
+
+def _build(root: Path, names: list[str], noted: str, into: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=root.parent) as directory:
+        home = Path(directory)
+        source = home / "upper/source"
+        for name in names:
+            (source / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(CHECKOUT / name, source / name)
+        (source / "hadelect/built_from").write_text(noted)
+        for name in ("work", "root"):
+            (home / name).mkdir()
+        pip = [f"{name}={os.environ[name]}" for name in ("PIP_INDEX_URL",) if name in os.environ]
+        if authorities := os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile:
+            shutil.copy(authorities, home / "upper/authorities.pem")
+            pip.append("PIP_CERT=/authorities.pem")
+        run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", BUILD, "-", home, root, *pip)
+        shutil.move(source / "dist", into)

@@ -1,0 +1,117 @@
+"""A Slurm cluster as its own manual sets it up: two controllers on a shared directory."""
+
+import contextlib
+import itertools
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from tests.e2e.lab import until
+from tests.real.machines import Site, on_all
+from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+
+NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
+STATE = "/var/lib/slurm/slurmctld"
+SHARED_STATE = "/shared/slurmctld"
+
+POOL_CONF = """
+ProctrackType=proctrack/linuxproc
+TaskPlugin=task/none
+JobAcctGatherType=jobacct_gather/none
+MpiDefault=none
+SlurmdSpoolDir=/var/lib/slurm/slurmd
+SlurmdParameters=config_overrides
+SelectType=select/cons_tres
+SelectTypeParameters=CR_CPU
+NodeName=login CPUs=4
+PartitionName=all Nodes=login Default=YES
+"""
+OLD_CONF = f"""
+ClusterName=pool
+SlurmctldHost=cm1
+SlurmctldHost=cm2
+SlurmUser=slurm
+StateSaveLocation={SHARED_STATE}
+SlurmctldPidFile=/run/slurmctld/slurmctld.pid
+SlurmctldLogFile=/var/log/slurm/slurmctld.log
+ReturnToService=2
+Include pool.conf
+"""
+
+
+@dataclass
+class Stream:
+    """What a user saw who submitted one job after the other."""
+
+    accepted: dict[str, float] = field(default_factory=dict)  # When, by the job's name.
+    errors: list[str] = field(default_factory=list)
+
+    def grown(self, jobs: int = 10) -> None:
+        wanted = len(self.accepted) + jobs
+        until(lambda: len(self.accepted) >= wanted, 180, lambda: f"sbatch: {self.errors[-3:]}")
+
+    @property
+    def longest_wait(self) -> float:
+        return max(b - a for a, b in itertools.pairwise(self.accepted.values()))
+
+
+class Cluster:
+    def __init__(self, site: Site) -> None:
+        *self.heads, self.login = self.machines = site.machines
+        self.controllers = Schedulers(self.heads, "slurmctld")
+        self._numbers = itertools.count()
+
+    def start(self) -> None:
+        for machine in self.machines:
+            machine.write("/etc/slurm/pool.conf", POOL_CONF)
+            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
+            machine.write("/etc/slurm/slurm.conf", OLD_CONF)
+        self.login.sh(f"chmod 755 /shared; install -d -o slurm -g slurm -m 700 {SHARED_STATE}")
+        on_all(self.heads, "systemctl enable --now munge slurmctld")
+        self.login.sh("systemctl enable --now munge slurmd")
+        self.answers()
+
+    def answers(self) -> None:
+        self.login.wait_for("timeout 5 squeue")
+
+    def submit(self, count: int) -> None:
+        for _ in range(count):
+            self.login.sh(self._sbatch()[1])
+
+    def _sbatch(self) -> tuple[str, str]:
+        name = f"job{next(self._numbers)}"
+        return name, f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'"
+
+    def queue(self) -> dict[str, int]:
+        """The ids of the waiting jobs, by name."""
+        rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
+        return {name: int(number) for name, number in rows}
+
+    def runs(self, name: str) -> None:
+        """The job has its whole script."""
+        self.login.sh(f"scontrol release {self.queue()[name]}")
+        self.login.wait_for(f"test -e /shared/ran-{name}")
+
+    @contextlib.contextmanager
+    def watched(self) -> Iterator[None]:
+        with repeated(self.controllers.look, LOOK_SECONDS):
+            yield
+        self.controllers.never_two()
+
+    @contextlib.contextmanager
+    def stream(self) -> Iterator[Stream]:
+        """It runs for a while before and after the block."""
+        stream = Stream()
+
+        def submit() -> None:
+            name, command = self._sbatch()
+            done = self.login.tried(command)
+            if done.returncode:
+                stream.errors.append(done.stdout.strip())
+            else:
+                stream.accepted[name] = time.monotonic()
+
+        with self.watched(), repeated(submit, 0.2):
+            stream.grown(40)
+            yield stream
+            stream.grown()

@@ -1,0 +1,175 @@
+"""HTCondor under systemd, judged by matches and users' priorities."""
+
+import contextlib
+import itertools
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.real import manual
+from tests.real.condor import CONFIG, NAMES, Pool
+from tests.real.machines import Machine, Site, on_all
+from tests.real.manual import DEPLOY, all_ok
+
+FACTORS = itertools.count(2001)
+
+
+def typed(command: str) -> str:
+    return manual.typed("htcondor.md", command)
+
+
+@pytest.fixture(scope="module")
+def pool(root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
+    site = Site(tmp_path_factory.mktemp("htcondor"), root, NAMES)
+    pool = Pool(site)
+    with site.running(), pool.running():
+        manual.install(pool.managers, package)
+        manual.create_certificates({machine.full_name: machine for machine in pool.managers})
+        pool.fill_collectors()
+        pool.next_match(seconds=300)
+        yield pool
+
+
+def mark_priorities(pool: Pool) -> int:
+    factor = next(FACTORS)
+    pool.set_factor(factor)
+    return factor
+
+
+@contextlib.contextmanager
+def story(pool: Pool, name: str) -> Iterator[Machine]:
+    """From a healthy pool to a healthy pool with the same priorities. Gives the leader."""
+    factor, leader = mark_priorities(pool), pool.next_match()
+    pool.next_match()  # One cycle later the priorities are on all members.
+    first, began = len(pool.matches) - 1, time.monotonic()
+    yield leader
+    for _ in range(4):
+        pool.next_match()
+    if elsewhere := [at for at, where in pool.matches[first:] if where is not leader]:
+        print(f"{name}: {elsewhere[0] - began:.1f} s until another negotiator's match")
+    times = [at for at, _ in pool.matches[first:]]
+    print(
+        f"{name}: at most {max(b - a for a, b in itertools.pairwise(times)):.1f} s between matches"
+    )
+    assert pool.factor() == factor
+    pool.negotiators.never_two()
+
+
+def heal(pool: Pool) -> None:
+    for machine in pool.managers:
+        machine.mend() if machine.init else machine.boot()
+    pool.fill_collectors()
+    all_ok(pool.managers[0])
+
+
+def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
+    """Only the last negotiator's machine has the newest priorities, and it is not the first."""
+    pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
+    last = pool.next_match(besides=pool.managers[0], seconds=300)
+    factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
+    last.sh(f"cp {DEPLOY}/htcondor/50-central-managers.config /shared/")
+    on_all(pool.machines, f"cp /shared/50-central-managers.config {CONFIG}")
+    on_all(
+        pool.managers,
+        f"""cd {DEPLOY}/htcondor; cp hadelect.conf /etc/hadelect/; cp 99-hadelect.config {CONFIG}
+        cp -r hadelect-had.service.d /etc/systemd/system/""",
+    )
+    for machine in (*others, last):
+        machine.sh(typed("condor_reconfig"))
+    last.wait_for(f"! {typed('pgrep condor_negotiat')}")
+    ended = time.monotonic()
+    start = typed("systemctl daemon-reload; systemctl enable --now hadelect-replication")
+    on_all(pool.managers, start)
+    last.sh(typed("hadelect state adopt --reason migration"))
+    on_all(pool.managers, typed("systemctl enable --now hadelect-had"))
+    pool.next_match()
+    print(f"the move: {time.monotonic() - ended:.1f} s from the old negotiator's end to a match")
+    assert pool.factor() == factor
+    all_ok(pool.managers[0])
+    pool.negotiators.never_two()
+
+
+def test_a_state_file_that_is_not_htcondors_is_refused(pool: Pool) -> None:
+    printed = pool.managers[0].sh("hadelect check config --set STATE_FILE=/var/lib/other", code=2)
+    assert "/var/spool/condor/Accountantnew.log" in printed
+
+
+def test_handover(pool: Pool) -> None:
+    with story(pool, "handover") as leader:
+        leader.sh("hadelect handover --reason trial")
+        pool.next_match(besides=leader)
+
+
+def test_the_leader_loses_power(pool: Pool) -> None:
+    with story(pool, "power off") as leader:
+        leader.power_off()
+        pool.next_match(besides=leader, seconds=120)
+    heal(pool)
+
+
+def test_the_leader_is_cut_off(pool: Pool) -> None:
+    with story(pool, "cut") as leader:
+        leader.cut()
+        pool.next_match(besides=leader, seconds=120)
+    heal(pool)
+
+
+def test_the_leader_reboots(pool: Pool) -> None:
+    with story(pool, "reboot") as leader:
+        leader.reboot()
+        pool.next_match(besides=leader)
+    heal(pool)
+
+
+def test_htcondor_is_restarted_on_a_standby(pool: Pool) -> None:
+    with story(pool, "restart of a standby's HTCondor") as leader:
+        pool.negotiators.standbys()[0].sh("systemctl restart condor")
+    assert pool.negotiators.leader() is leader
+    heal(pool)
+
+
+def test_htcondor_is_restarted_on_the_leader(pool: Pool) -> None:
+    """Debian does that at each upgrade of HTCondor. Its collector is empty then."""
+    with story(pool, "restart of the leader's HTCondor") as leader:
+        leader.sh("systemctl restart condor")
+        pool.next_match(besides=leader)
+    heal(pool)
+
+
+def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
+    """It touches no member. A daemon that crashes afterwards starts again from its own build."""
+    with story(pool, "upgrade") as leader:
+        standbys, pids = pool.negotiators.standbys(), leader.pids_of("condor_negotiator")
+        old = leader.sh("hadelect --version").split()[1]
+        for printed in manual.install(pool.managers, later_package):
+            assert "this member still runs" in printed
+        new = leader.sh("hadelect --version").split()[1]
+        assert new != old
+        crashed = standbys[0].sh("pgrep -f 'hadelect[.]daemon'").strip()
+        standbys[0].sh(f"kill -9 {crashed}")
+        standbys[0].wait_for(f"pgrep -f 'hadelect[.]daemon' | grep -vx {crashed}")
+        all_ok(standbys[0])
+        assert new not in standbys[0].sh("hadelect status --format json")
+        assert leader.pids_of("condor_negotiator")[0] == pids[0]
+        restart = "systemctl try-restart hadelect-replication hadelect-had"
+        for machine in standbys:
+            machine.sh(manual.typed("operate.md", restart))
+            all_ok(machine)
+        assert old in leader.sh("hadelect status")
+        leader.sh(restart)
+        all_ok(leader)
+        assert old not in leader.sh("hadelect status --format json")
+
+
+def test_back_to_condor_had(pool: Pool) -> None:
+    factor, last = mark_priorities(pool), pool.negotiators.leader()
+    for machine in (last, *pool.negotiators.standbys()):
+        machine.sh(typed("systemctl disable --now hadelect-had"))
+    on_all(pool.managers, typed("systemctl disable --now hadelect-replication"))
+    on_all(pool.managers, f"rm {typed(f'{CONFIG}/99-hadelect.config')}")
+    on_all(pool.managers, typed("condor_reconfig"))
+    pool.next_match(seconds=400)
+    assert pool.factor() == factor
+    pool.negotiators.never_two()

@@ -1,0 +1,212 @@
+"""Slurm under systemd, judged by answered `sbatch` calls and by the jobs that are left."""
+
+import contextlib
+import re
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.real import manual
+from tests.real.machines import Machine, Site, on_all, power_cut
+from tests.real.manual import DEPLOY, all_ok
+from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
+
+PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
+SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
+
+
+def typed(command: str) -> str:
+    return manual.typed("slurm.md", command)
+
+
+@pytest.fixture(scope="module")
+def cluster(
+    root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
+    site = Site(tmp_path_factory.mktemp("slurm"), root, NAMES)
+    cluster = Cluster(site)
+    with site.running():
+        cluster.start()
+        manual.install(site.machines, package)
+        manual.create_certificates({machine.name: machine for machine in site.machines})
+        yield cluster
+
+
+def test_from_a_shared_state_save_location(cluster: Cluster) -> None:
+    """The state is copied to the second head node, which does not lead first."""
+    heads, login = cluster.heads, cluster.login
+    cluster.submit(30)
+    login.sh("sbatch -J long -o /dev/null --wrap 'sleep 9999'")
+    login.wait_for("squeue -h -t running | grep long")
+    before = cluster.queue()
+    adapted = "s/, cm3:[0-9]*//; /^HAD_LIST/a HAD_WITNESS_LIST = login:51450"
+    on_all(
+        cluster.machines,
+        f"sed '{adapted}' {DEPLOY}/slurm/hadelect.conf > /etc/hadelect/hadelect.conf",
+    )
+    on_all(heads, typed(f"install -d -o slurm -g slurm -m 700 {STATE}"))
+    on_all(heads, f"cp -r {DEPLOY}/slurm/hadelect-had.service.d /etc/systemd/system")
+
+    login.sh(typed("scontrol shutdown slurmctld"))
+    for head in heads:
+        head.wait_for("! pgrep -x slurmctld")
+    on_all(heads, typed("systemctl disable --now slurmctld; systemctl mask slurmctld"))
+    heads[1].sh(typed(f"rsync -a --delete {SHARED_STATE}/ {STATE}/"))
+    on_all(cluster.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
+    login.sh("systemctl restart slurmd")
+    on_all(heads, "systemctl daemon-reload; systemctl start hadelect-replication")
+    heads[1].sh(typed("hadelect state adopt --reason migration"))
+    login.sh(typed("systemctl daemon-reload; systemctl enable --now hadelect-had"))
+    on_all(heads, typed("systemctl enable --now munge hadelect-replication hadelect-had"))
+    cluster.answers()
+    assert cluster.queue() == before
+    assert "long" in login.sh("squeue -h -t running")
+    cluster.runs("job7")
+    all_ok(heads[0])
+    assert "warning" not in login.sh("hadelect status")
+
+
+def test_a_state_file_that_is_not_slurms_is_refused(cluster: Cluster) -> None:
+    printed = cluster.heads[0].sh("hadelect check config --set STATE_FILE=/var/lib/other", code=2)
+    assert "StateSaveLocation" in printed
+
+
+@contextlib.contextmanager
+def story(cluster: Cluster, name: str, *, may_lose_seconds: float) -> Iterator[Machine]:
+    """Jobs are submitted all the while. Gives the leader."""
+    before = cluster.queue()
+    with cluster.stream() as stream:
+        at = time.monotonic()
+        yield cluster.controllers.leader()
+    after = cluster.queue()
+    lost = [at - when for job, when in stream.accepted.items() if job not in after]
+    print(
+        f"{name}: longest wait {stream.longest_wait:.1f} s; {len(lost)} jobs lost, from the last"
+        f" {max(lost, default=0):.1f} s; sbatch failed: {stream.errors}"
+    )
+    assert before.items() <= after.items()
+    assert not lost or (may_lose_seconds and max(lost) <= may_lose_seconds)
+    cluster.runs([job for job, when in stream.accepted.items() if job in after and when < at][-1])
+    for head in cluster.heads:
+        if not head.init:
+            head.boot()
+    all_ok(cluster.heads[0])
+
+
+def test_a_handover_loses_nothing(cluster: Cluster) -> None:
+    with story(cluster, "handover", may_lose_seconds=0) as leader:
+        leader.sh(typed("hadelect handover --reason trial"))
+        assert cluster.controllers.leader() is not leader
+
+
+def test_slurmctld_crashes(cluster: Cluster) -> None:
+    with story(cluster, "crash", may_lose_seconds=SAVE_SECONDS) as leader:
+        leader.sh("pkill -9 -x slurmctld")
+    assert cluster.controllers.leader() is leader
+
+
+def test_the_leader_loses_power(cluster: Cluster) -> None:
+    with story(cluster, "power off", may_lose_seconds=SAVE_SECONDS + 5) as leader:
+        leader.power_off()
+
+
+def test_both_heads_lose_power(cluster: Cluster) -> None:
+    """The leader's disk has empty job scripts afterwards. No waiting job may have one."""
+    with story(cluster, "power cut of both", may_lose_seconds=SAVE_SECONDS + 5):
+        power_cut(cluster.heads)
+        for head in cluster.heads:
+            head.boot()
+    assert not on_all(cluster.heads, f"find {STATE} -name script -empty")[0]
+
+
+@pytest.mark.parametrize(
+    ("mistake", "repair"),
+    [
+        ("echo NoSuchOption=1 >> pool.conf", "sed -i '$d' pool.conf"),
+        ("echo SlurmctldPort=7000 >> pool.conf", "sed -i '$d' pool.conf"),
+        ("systemctl stop munge", "systemctl start munge"),
+    ],
+    ids=["unknown option", "other port", "no munge"],
+)
+def test_the_probe_does_not_blame_slurmctld(cluster: Cluster, mistake: str, repair: str) -> None:
+    leader = cluster.controllers.leader()
+    assert leader.tried(PROBE).returncode == 0
+    leader.sh(f"cd /etc/slurm; {mistake}")
+    assert "cannot be asked" in leader.sh(PROBE, code=3)
+    leader.sh(f"cd /etc/slurm; {repair}")
+    leader.wait_for(PROBE)
+
+
+def test_the_probe_finds_a_hung_slurmctld(cluster: Cluster) -> None:
+    leader = cluster.controllers.leader()
+    leader.sh("pkill -STOP -x slurmctld")
+    leader.sh(PROBE, code=1)
+    leader.sh("pkill -CONT -x slurmctld")
+    leader.wait_for(PROBE)
+    all_ok(leader)
+
+
+@pytest.mark.parametrize(
+    "accident", [f"rm -rf {STATE}/*", f"truncate -s 0 {STATE}/hash.*/job.*/script"]
+)
+def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) -> None:
+    """By the commands that `status` names on the standby."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    before = cluster.queue()
+    leader.sh("hadelect restart")  # It saves all jobs.
+    cluster.answers()
+    leader.sh(accident)
+    cluster.login.tried("sbatch --hold --wrap true")
+    standby.wait_for(f"hadelect status | grep '{standby}.*state restore'")
+    warning = standby.sh(f"hadelect status | grep '{standby}.*state restore'")
+    restore = re.findall("`(hadelect state restore [^`]*)`", warning)[0]
+    for head in (standby, leader):
+        head.sh("systemctl stop hadelect-had")
+    standby.sh(restore)
+    on_all(cluster.heads, "systemctl start hadelect-had")
+    cluster.answers()
+    assert before.items() <= cluster.queue().items()
+    cluster.runs(next(iter(before)))
+    for head in cluster.heads:
+        for command in re.findall(
+            "`(hadelect state forget [^`]*)`", head.sh("hadelect status", None)
+        ):
+            head.tried(command)
+    all_ok(leader)
+
+
+def test_back_to_a_shared_state_save_location(cluster: Cluster) -> None:
+    before, leader = cluster.queue(), cluster.controllers.leader()
+    for machine in (*cluster.controllers.standbys(), leader):
+        machine.sh(typed("systemctl disable --now hadelect-had hadelect-replication"))
+    leader.sh(f"rsync -a --delete {STATE}/ {SHARED_STATE}/")
+    for machine in cluster.machines:
+        machine.write("/etc/slurm/slurm.conf", OLD_CONF)
+    on_all(cluster.heads, "systemctl unmask slurmctld; systemctl enable --now slurmctld")
+    cluster.answers()
+    assert cluster.queue() == before
+
+
+def test_what_else_the_package_has(cluster: Cluster) -> None:
+    login = cluster.login
+    assert "--accept-loss" in login.sh("man hadelect")
+    assert "HAD_LEASE_DURATION" in login.sh("man 5 hadelect.conf")
+    assert "_HADELECT_COMPLETE" in login.sh("cat /usr/share/bash-completion/completions/hadelect")
+    asked = "COMP_WORDS='hadelect hand' COMP_CWORD=1 _HADELECT_COMPLETE=bash_complete hadelect"
+    assert "handover" in login.sh(asked)
+    assert not login.sh("dpkg --verify hadelect")
+
+
+def test_purging_stops_the_member_and_keeps_saved_copies(cluster: Cluster, package: Path) -> None:
+    """The next installation names a unit that hides its own, and starts nothing."""
+    witness, saved = cluster.login, "/var/lib/hadelect/replication/aside"
+    witness.sh(f"systemctl is-active hadelect-had; mkdir -p {saved}/7.42; touch {saved}/7.42/queue")
+    assert saved in witness.sh(manual.typed("operate.md", "apt-get purge hadelect") + " -y")
+    assert witness.sh("find /var/lib/hadelect ! -type d").split() == [f"{saved}/7.42/queue"]
+    witness.sh("! pgrep -f 'hadelect[.]supervisor' && test ! -e /usr/lib/hadelect")
+    witness.write("/etc/systemd/system/hadelect-had.service", "[Service]\nExecStart=/bin/true\n")
+    (printed,) = manual.install([witness], package)
+    assert "rm /etc/systemd/system/hadelect-had.service" in printed
+    witness.sh("systemctl is-active hadelect-had hadelect-replication", code=3)

@@ -1,0 +1,54 @@
+"""Watches from outside on which machines a scheduler runs."""
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+from tests.e2e.lab import until
+from tests.real.machines import Machine
+
+LOOK_SECONDS = 0.02
+
+
+@contextlib.contextmanager
+def repeated(work: Callable[[], None], seconds: float) -> Iterator[None]:
+    """In the background. If it raises, pytest fails the story."""
+    over = threading.Event()
+
+    def loop() -> None:
+        while not over.wait(seconds):
+            work()
+
+    thread = threading.Thread(target=loop)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()
+
+
+class Schedulers:
+    def __init__(self, machines: Sequence[Machine], program: str) -> None:
+        self.machines, self.program = machines, program
+        self.overlaps: list[str] = []
+
+    def running(self) -> list[Machine]:
+        return [machine for machine in self.machines if machine.pids_of(self.program)]
+
+    def look(self) -> None:
+        """One may end and the next begin while we look: so the first must still be there."""
+        found = self.running()
+        if len(found) > 1 and found[0].pids_of(self.program):
+            self.overlaps.append(f"{time.strftime('%X')}: {' and '.join(map(str, found))}")
+
+    def leader(self, seconds: float = 120) -> Machine:
+        return until(self.running, seconds, lambda: f"no {self.program} runs")[0]
+
+    def standbys(self) -> list[Machine]:
+        leader = self.leader()
+        return [machine for machine in self.machines if machine is not leader]
+
+    def never_two(self) -> None:
+        assert not self.overlaps, f"two {self.program}: {self.overlaps}"
