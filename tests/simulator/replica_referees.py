@@ -255,11 +255,7 @@ class ReplicaReferees:
         last = seen.last if seen.last.term == run.term else self._begun  # That start failed.
         strangers = last.term == run.term and seen.stranger_at > last.at  # Nobody's last state.
         content = last.content if strangers else store.live
-        holders = tuple(
-            name
-            for name in others
-            if self.contents.contains(self.pool.stores[name].content, content)
-        )
+        holders = tuple(name for name in others if self._has_kept(name, content))
         gone = [
             name for name, (at, held) in self._lost.items() if self._just_had(at, held, content)
         ]
@@ -268,6 +264,12 @@ class ReplicaReferees:
             self.broken(f"{daemon.name} says that its last state is at {who}, it is at {holders}")
         self.world.counters["flushes confirmed"] += 1
         self._confirmed = (holders, content)
+
+    def _has_kept(self, name: Name, content: Content) -> bool:
+        """Another line may have replaced it while the member's word was on its way."""
+        store = self.pool.stores[name]
+        kept = (store.content, *store.catalog.asides)
+        return any(self.contents.contains(one, content) for one in kept)
 
     def _just_had(self, at: int, held: Content, content: Content) -> bool:
         """Its machine is lost, with its disk, and nobody has noticed yet."""
