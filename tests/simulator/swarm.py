@@ -185,7 +185,8 @@ def undrain(world: World) -> None:
 def liveness(world: World, calm_ms: int = CALM_MS) -> None:
     """One leader, its controllee running, followed by all, within the bound; then calm."""
     start = world.now
-    slowest = world.referees.slowest
+    # It may be a witness, whose own rules say nothing of the state.
+    slowest = replace(world.referees.slowest, replicates=world.replicas is not None)
     bound = bound_ms(slowest, world.faults) + cooldown_ms(world)
     longest = slowest.lease_ms
     since = None  # Since when all agree: for a lease, so that nothing of the bad day is under way.
