@@ -80,7 +80,11 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Role.STANDBY:
             own = work_on_own_files(rules, state) if rested else None
             return own or fetch_newer(rules, state)
-        case Role.ELECTED | Role.PREPARING:
+        case Role.ELECTED:  # After the start, an edit would pass for the controllee's.
+            ended = state.provenance.phase is Phase.ENDED
+            changed = state.live.dirty and not state.live.looked
+            return look(state) if rested and ended and changed else None
+        case Role.PREPARING:
             return None
         case Role.WRITING:
             return next_version(rules, state) if rested else None

@@ -708,3 +708,14 @@ def test_failed_snapshots_do_not_make_a_later_edit_the_schedulers(*, fails_on: b
     daemon.put_live(7)
     pool.wait(11_000)
     assert [copy for copy, _ in pool.saved(B)] == [[1] if fails_on else [1, 2]]
+
+
+def test_an_edit_between_the_election_and_the_start_is_a_break() -> None:
+    """Seed 204967: HAD_PRE_START may take long."""
+    pool = stopped()
+    pool.tell(A, AGAIN, started=False)
+    pool.daemons[A].put_live(7)
+    pool.run()
+    pool.run_controllee(A, AGAIN)
+    pool.wait(11_000)
+    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
