@@ -91,7 +91,8 @@ class ReplicaReferees:
         store, seen = self.pool.stores[name], self.seen[name]
         last, old = new.line.last_break, store.content
         self._last_held = old
-        taken_here = new.line.store == store.catalog.number and new != store.catalog.received
+        is_ours = new.line.store == store.catalog.number
+        taken_here = is_ours and new != store.catalog.received
         if store.held is not None and store.is_whole(old):
             self._check_saved(name, old, new)
             meant = last is not None and last.cause in ON_PURPOSE
@@ -101,7 +102,7 @@ class ReplicaReferees:
         is_break = last is not None and last.place == new.line.version.place
         # The last leader has saved its files and follows another line: they are not at stake now.
         yields = seen.led >= max(self._final.term, self._begun.term, new.line.version.term + 1)
-        if yields or (taken_here and (is_break or new.line == store.held)):
+        if yields or (taken_here and is_break) or (is_ours and new.line == store.held):
             seen.edited = is_break
             self._begins_anew(name, new)
 
