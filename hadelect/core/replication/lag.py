@@ -176,9 +176,11 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Our new version may lack what the other members hold."""
-    mine = state.lag.match(rules.me)
-    state.lag = with_match(replace(without_times(state.lag), confirmed=state.lag.confirmed), mine)
+    """Our new version may lack what the other members hold, and what another leader confirmed."""
+    old, record = state.lag, without_times(state.lag)
+    if old.confirmed.term == state.provenance.term:
+        record = replace(record, confirmed=old.confirmed)
+    state.lag = with_match(record, old.match(rules.me))
 
 
 def on_restored(rules: ReplicationRules, state: Draft, line: Line) -> None:

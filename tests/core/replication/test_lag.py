@@ -1042,3 +1042,18 @@ def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> 
     pool.cut(A, B)
     pool.wait(10_000)
     assert lag(pool, A) >= 10_000
+
+
+def test_another_leaders_confirmation_is_not_about_our_break() -> None:
+    """Seed 211557: B confirms the version before, and takes none itself."""
+    pool = leading()
+    pool.stop(C)
+    pool.end()
+    pool.daemons[B].fails = dict.fromkeys((Fetch, Mark, Snapshot), Failure.DISK)
+    pool.run_controllee(B, SECOND)
+    pool.wait(2_000)
+    pool.end()
+    pool.daemons[A].put_live(7)
+    pool.wait(6_000)
+    assert pool.version(A) == f"{FIRST}.3"
+    assert lag(pool, A) == UNKNOWN_MS
