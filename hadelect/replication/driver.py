@@ -458,6 +458,7 @@ class FileWork:
 
         def look() -> Looked:
             in_use, found = store.is_in_use(), store.look(exact=effect.exact)
+            in_use = in_use or store.is_in_use()  # The controllee may have started meanwhile.
             missing = found.missing or ("all that the state held is gone" if found.empty else "")
             changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
             changed_ms = Millis(round(changed * 1000))

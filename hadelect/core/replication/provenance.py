@@ -123,8 +123,8 @@ def have_vanished(state: State) -> bool:
 def on_looked(state: Draft, event: Looked) -> None:
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
-        return
-    if event.other_directory:
+        on_copy_looked(state, event)
+    elif event.other_directory:
         if state.role is Role.WRITING:  # The controllee writes there, too.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
     elif event.missing and not is_emptied_by_cut(state, event):
@@ -135,6 +135,14 @@ def on_looked(state: Draft, event: Looked) -> None:
         on_crash_image(state, written_after=state.now - event.changed_ms > cut)
     elif record.phase is Phase.ENDED and not event.in_use:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
+
+
+def on_copy_looked(state: Draft, event: Looked) -> None:
+    """A changed copy is repaired before a start, unless it changes after that last check."""
+    if event.in_use:
+        return
+    edited = state.role is Role.ELECTED and state.held and event.dirty and not event.missing
+    state.provenance = replace(state.provenance, gap=BreakCause.EDITED if edited else None)
 
 
 def is_emptied_by_cut(state: State, event: Looked) -> bool:

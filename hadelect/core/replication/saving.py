@@ -14,7 +14,7 @@ CAUSES = {
     BreakCause.ADOPTED: "an operator adopted other files as the state",
     BreakCause.EMPTY_START: "an operator let the scheduler start without state",
     BreakCause.UNWATCHED: "the last leader's files changed while replication was interrupted",
-    BreakCause.EDITED: "the last leader's files were changed while no scheduler ran",
+    BreakCause.EDITED: "the leader's files were changed while no scheduler ran",
     BreakCause.VANISHED: "many of the leader's files were deleted or emptied",
     BreakCause.ROLLED_BACK: "files on the leader were replaced by older ones",
     BreakCause.OTHER_DIRECTORY: "another disk was mounted under the leader's scheduler",

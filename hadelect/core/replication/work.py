@@ -81,9 +81,9 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
             own = work_on_own_files(rules, state) if rested else None
             return own or fetch_newer(rules, state)
         case Role.ELECTED:  # After the start, an edit would pass for the controllee's.
-            ended = state.provenance.phase is Phase.ENDED
+            at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
             changed = state.live.dirty and not state.live.looked
-            return look(state) if rested and ended and changed else None
+            return look(state) if rested and at_rest and changed else None
         case Role.PREPARING:
             return None
         case Role.WRITING:

@@ -719,3 +719,15 @@ def test_an_edit_between_the_election_and_the_start_is_a_break() -> None:
     pool.run_controllee(A, AGAIN)
     pool.wait(11_000)
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+
+
+@pytest.mark.parametrize("undone", [False, True])
+def test_an_edit_on_the_next_leader_before_its_start_is_a_break(*, undone: bool) -> None:
+    pool = stopped()
+    pool.tell(B, term(3, B), started=False)
+    for content in (7, 1) if undone else (7,):
+        pool.daemons[B].put_live(content)
+        pool.run()
+    pool.run_controllee(B, term(3, B))
+    pool.wait(11_000)
+    assert [pool.saved(name) for name in ALL] == [[] if undone else [([1], ALARM)]] * 3
