@@ -6,6 +6,8 @@
    command. It keeps root's credentials, and it never waits for another process before it kills.
 3. The tree runs while it has a process. If its first process exits 0 within the start grace and
    leaves others, it has become a daemon. Any other end of the first process ends the tree.
+4. A daemon may leave a successor and exit 0. If it crashes, its helpers end with it. Of several
+   daemons side by side none is the main one: the tree runs until the last has ended.
 """
 
 from __future__ import annotations
@@ -60,6 +62,7 @@ class Init:
         self._main_pid = 0  # The first process, or the daemon that it left; 0 = none.
         self._started_at = 0
         self._daemonised = False
+        self._main_is_root = True  # All other processes of the tree descend from the main one.
         self._exec_pipe = -1  # Open until exec has succeeded or failed.
         self._stopping = False
         self._deadline: Timer | None = None
@@ -223,10 +226,12 @@ class Init:
             self._end(f"{words} after {seconds:.1f} s")
         if self._stopping and not self._daemonised:
             self._end(f"{words}; {killed}")
-        if not (self._daemonised or (status == 0 and in_grace)):
+        crashed = status != 0 and self._main_is_root and not self._stopping
+        if crashed or not (self._daemonised or in_grace):
             self._end(f"{words} after {seconds:.1f} s; {killed}")
         self._daemonised = True
         self._main_pid = others[0]
+        self._main_is_root = len(children_of(os.getpid())[os.getpid()]) == 1
         self._report_main("daemonised")
 
     def _others(self) -> list[int]:
@@ -246,8 +251,11 @@ class Init:
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
         said: packets.Body = {"do": "ended", "because": because, **faults}
         if self._kind == "namespace":
-            _kill_namespace()
-        elif self._kind == "cgroup":
+            _signal(-1, signal.SIGKILL)  # All at once: no process can escape by a fork.
+            packets.send(self._channel, said)  # Now: while they die, we acknowledge no deadline.
+            _wait_for_all()
+            os._exit(0)
+        if self._kind == "cgroup":
             packets.send(self._channel, said)  # The kill may end us, too.
             _kill_cgroup(self._cgroup)
         _kill_descendants()
@@ -257,12 +265,11 @@ class Init:
         os._exit(0)
 
 
-def _kill_namespace() -> None:
+def _wait_for_all() -> None:
     try:
-        os.kill(-1, signal.SIGKILL)  # All at once: no process can escape by a fork.
         while True:
             os.waitpid(-1, 0)
-    except (ProcessLookupError, ChildProcessError):
+    except ChildProcessError:
         return
 
 

@@ -144,7 +144,7 @@ INIT = (
     Mutant(
         "an end of the first process is no end",
         "supervisor/init.py",
-        "        if not (self._daemonised or (status == 0 and in_grace)):\n",
+        "        if crashed or not (self._daemonised or in_grace):\n",
         "        if not (self._daemonised or in_grace):\n",
         "a crash that leaves helpers behind is taken for a daemon that went to the background",
         test("supervisor/test_controllee.py::test_crash_with_others_left"),

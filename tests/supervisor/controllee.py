@@ -109,6 +109,11 @@ def daemonises_and_obeys() -> None:
     os.waitpid(child(first), 0)
 
 
+def daemonises_with_a_helper() -> None:
+    """The helper outlives it."""
+    child(lambda: (child(run), up_and_run()))
+
+
 def replaces_itself() -> None:
     """As slurmctld 23.11 without -D at a reconfigure, here SIGUSR1: its child takes over. Each one
     has a helper that ends after it.
@@ -178,6 +183,7 @@ KINDS: dict[str, Callable[[], None]] = {
     "ignores-sigterm": ignores_sigterm,
     "goes-on-without-its-first-thread": goes_on_without_its_first_thread,
     "crashes-and-leaves": crashes_and_leaves,
+    "daemonises-with-a-helper": daemonises_with_a_helper,
     "daemonises-and-obeys": daemonises_and_obeys,
     "replaces-itself": replaces_itself,
     "tells": tells,

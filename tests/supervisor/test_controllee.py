@@ -187,8 +187,32 @@ def test_a_daemon_that_replaces_itself(had: Had) -> None:
     second = until(lambda: (now := main()) != first and now)
     had.expect("ControlleeChanged", state="running", pid=second)
     had.kill(second)
-    assert not had.expect("ControlleeChanged", state="stopped")["asked"]
+    ended = had.expect("ControlleeChanged", state="stopped")
+    assert "signal 9" in ended["because"]  # Not the exit code of its helper.
+    assert not ended["asked"]
     assert not had.living()
+
+
+def test_a_daemon_crashes_and_its_helper_stays(had: Had) -> None:
+    had.ready("daemonises-with-a-helper")
+    had.order("start", term=1, for_ms=FAR_MS)
+    had.expect("ControlleeChanged", state="running")
+    daemon = had.expect("ControlleeChanged", state="running")["pid"]
+    until(lambda: len(had.living()) == 2)
+    had.kill(daemon)
+    assert "signal 9" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert not had.living()
+
+
+def test_one_of_two_equal_daemons_crashes(had: Had) -> None:
+    """Nobody knows which of them is the scheduler: the tree goes on."""
+    had.ready("daemonises-and-obeys")
+    had.order("start", term=1, for_ms=FAR_MS)
+    had.expect("ControlleeChanged", state="running")
+    one = had.expect("ControlleeChanged", state="running")["pid"]
+    had.kill(one)
+    other = had.expect("ControlleeChanged", state="running")["pid"]
+    assert had.living() == [other]
 
 
 def test_exit_0_alone(had: Had) -> None:
