@@ -166,6 +166,7 @@ def load_in_spite_of_errors(path: Path | None, sets: Sequence[str]) -> PoolView:
 
 
 def _view(settings: Settings) -> PoolView:
+    settings.is_client = True
     return PoolView(
         pool=settings.text("HAD_POOL"),
         members=settings.members("HAD_LIST"),

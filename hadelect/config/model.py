@@ -8,6 +8,8 @@ from pathlib import Path
 
 from hadelect.core.frozen import dataclass
 
+RECORD_FILE = "election.record"  # In HAD_STATE_DIR, from a member's first start on.
+
 
 @dataclass(frozen=True, slots=True)
 class Address:

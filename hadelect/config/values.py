@@ -9,6 +9,7 @@ import ast
 import difflib
 import ipaddress
 import operator
+import os
 import re
 import shlex
 import signal
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from hadelect.config.errors import Finding, Place, Refused
-from hadelect.config.model import Address
+from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Language, Macros
 from hadelect.config.schema import (
     PRESETS,
@@ -337,6 +338,7 @@ class Settings:
         self.errors: list[str] = [finding.line for finding in language.errors]
         self.unresolved = False  # Names cannot be resolved, and one may be this member's.
         self.whose = False  # Nothing shows which entry is this member's.
+        self.is_client = False  # They are read only to ask the members.
         self.refused: set[str] = set()  # Names whose written value was replaced by the default.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
         self._preset: dict[str, str] = {}
@@ -412,9 +414,13 @@ class Settings:
             allowed = f"must be at most {MOST_VOTERS} members and witnesses"
             self._refuse(name, Refused(allowed, "list fewer"))
             return ()
-        if self._shares_port(texts):
+        is_shared = self._names_shared_port(texts)
+        if any("?" in entry for entry in texts) or (is_shared and not self._has_run()):
             self._refuse(name, shared_port(name, texts))
             return ()
+        if is_shared:
+            said = "names the port of HTCondor's collector, so none can run on these machines"
+            self.warn(name, said, "choose another port when you set the pool up anew")
         for entry in texts:
             try:
                 found.append(address(entry))
@@ -422,17 +428,21 @@ class Settings:
                 self._refuse(name, refused)
         return tuple(found)
 
-    def _shares_port(self, texts: Iterable[str]) -> bool:
+    def _has_run(self) -> bool:
+        """Release 0.1.0 ran on the shared port where that was free, and such a member goes on."""
+        state_dir = self.path("HAD_STATE_DIR") or Path("/")
+        return self.is_client or os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 (no EACCES)
+
+    def _names_shared_port(self, texts: Iterable[str]) -> bool:
         """Whether a list names HTCondor's shared port, through which HTCondor's HAD may listen."""
-        if self.controllee.upper() not in HTCONDOR_DAEMONS and not self.is_set(
-            "HAD_USE_SHARED_PORT"
-        ):
-            return any("?" in entry for entry in texts)
+        is_htcondor = self.controllee.upper() in HTCONDOR_DAEMONS
+        if not is_htcondor and not self.is_set("HAD_USE_SHARED_PORT"):
+            return False
         try:
             port = self.macros.expand("$(SHARED_PORT_PORT)")
         except Refused:
             port = "9618"
-        return any("?" in entry or entry.strip("<>").endswith(f":{port}") for entry in texts)
+        return any(entry.strip("<>").endswith(f":{port}") for entry in texts)
 
     def is_set(self, name: str) -> bool:
         """Whether somebody has written a value, even if it equals the default."""

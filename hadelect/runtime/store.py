@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from hadelect.config.model import RECORD_FILE as FILE
 from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.runtime.memory import Memory, Voters, decode, encode, voters_of
@@ -30,7 +31,6 @@ LAST_SECONDS = 5.0  # For a writer thread that has nothing to write.
 #        older ones held.
 # Law 4: a restored copy does not count as memory. LastWrite knows which record is the newest.
 
-FILE = "election.record"
 IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own user.
 PREFIX = "hadelect-record-"  # Of the names of LastWrite's files.
 SUM = 65  # Bytes: SHA-256 in hexadecimal, and the end of the line.

@@ -1,5 +1,6 @@
 """Each relation that cannot hold is an error with the remedy, each doubtful one a warning."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from hadelect.config.errors import ConfigError
-from hadelect.config.load import load
+from hadelect.config.load import load, load_pool
 from hadelect.config.schema import VARIABLES
 from tests.config.conftest import Load
 
@@ -172,6 +173,19 @@ def test_warnings(loaded: Load, sets: list[str], said: str) -> None:
 def test_silence(loaded: Load, sets: list[str]) -> None:
     """What is in order, or none of our business, is not talked about."""
     assert loaded(*sets).warnings == ()
+
+
+def test_a_member_that_has_run_on_the_shared_port_starts_again(
+    loaded: Load, tmp_path: Path
+) -> None:
+    """0.1.0 allowed it."""
+    sets = (f"HAD_STATE_DIR={tmp_path}", "HAD_LIST=127.0.0.1:9618", "HAD_ARGS=-p 9618")
+    with pytest.raises(ConfigError):
+        loaded(*sets)
+    assert load_pool(Path(os.devnull), sets, {}).members[0].port == 9618
+    (tmp_path / "election.record").touch()
+    (warning,) = loaded(*sets).warnings
+    assert "the port of HTCondor's collector" in warning
 
 
 def test_the_shared_port_is_one_error(loaded: Load) -> None:
