@@ -12,7 +12,7 @@ import contextlib
 import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from fnmatch import fnmatch
 from ipaddress import ip_address, ip_network
 from itertools import combinations
@@ -195,6 +195,7 @@ class Machine:
     name: str
     ip: str
     values: Mapping[str, str] | None = None  # Of NAMES, those that are defined; None = no answer.
+    pool: tuple[str, ...] = ()  # The options that name a collector which knows it.
 
     def words(self, name: str) -> list[str]:
         return re.split(r"[,\s]+", (self.values or {}).get(name, "").strip())
@@ -210,16 +211,13 @@ async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
     ):
         return Findings()
     end = asyncio.get_running_loop().time() + seconds
-    try:
-        async with asyncio.timeout_at(end):
-            listed, _ = await run_tool("condor_status", "-master", "-af", "Name", "MyAddress")
-    except (ToolError, TimeoutError) as error:
-        return Findings(warnings=(f"condor_status: {str(error) or 'no answer in time'}",))
-    turns = asyncio.Semaphore(AT_ONCE)
-    machines = await asyncio.gather(
-        *(ask_machine(one, turns, end) for one in parse_machines(listed))
-    )
     hosts = {entry.host for entry in pool.members}
+    try:
+        listed = await list_machines(hosts, end - seconds / 2)
+    except ToolError as error:
+        return Findings(warnings=(f"condor_status: {error}",))
+    turns = asyncio.Semaphore(AT_ONCE)
+    machines = await asyncio.gather(*(ask_machine(one, turns, end) for one in listed))
     named = hosts.union(*(map(host_of, machine.words("COLLECTOR_HOST")) for machine in machines))
     known = await asyncio.to_thread(resolve_within_limit, named - {""})
     return judge_machines(sorted(hosts), machines, known)
@@ -250,6 +248,28 @@ async def run_tool(*command: str) -> tuple[str, str]:
     return told, complaint
 
 
+async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
+    """All that any collector knows: one that has just started knows few. Raises ToolError."""
+    found: dict[str, Machine] = {}
+    errors: list[str] = []
+
+    async def ask(*pool: str) -> None:
+        try:
+            async with asyncio.timeout_at(end):
+                words = (*pool, "-master", "-af", "Name", "MyAddress")
+                listed, _ = await run_tool("condor_status", *words)
+        except (ToolError, TimeoutError) as error:
+            errors.append(str(error) or "no answer in time")
+        else:
+            found.update({one.name: replace(one, pool=pool) for one in parse_machines(listed)})
+
+    # Without -pool it asks one of COLLECTOR_HOST, which need not be a member.
+    await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
+    if errors and not found:
+        raise ToolError(errors[0])
+    return list(found.values())
+
+
 def parse_machines(listed: str) -> list[Machine]:
     """Lines such as `cm1.example.org <10.0.0.1:9618?addrs=…>`."""
     found = re.findall(r"^(\S+) <\[?([\da-fA-F.:]+?)\]?:\d+[?>]", listed, re.MULTILINE)
@@ -260,13 +280,13 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
     """The machine with its values, if it answers until `end`."""
     try:
         async with asyncio.timeout_at(end), turns:
-            words = ("-name", machine.name, "-master", *NAMES)
+            words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
             told, complaint = await run_tool("condor_config_val", *words)
     except (ToolError, TimeoutError):
         return machine
     undefined = re.findall(r"^Not defined: (\w+)$", complaint, re.MULTILINE)
     defined = [name for name in NAMES if name not in undefined]  # One line for each, in order.
-    return Machine(machine.name, machine.ip, dict(zip(defined, told.splitlines(), strict=False)))
+    return replace(machine, values=dict(zip(defined, told.splitlines(), strict=False)))
 
 
 # --- judging ---
@@ -291,7 +311,7 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
     for host, manager in managers.items():
         if manager is None:
             warnings.append(
-                f"no condor_master of {host} is in the collector (condor_status -master)"
+                f"no condor_master of {host} is in any collector (condor_status -master)"
             )
         elif manager.values is None:
             warnings.append(f"{host} does not answer condor_config_val")

@@ -18,13 +18,14 @@ from tests.cli.stand_in_members import Pool, healthy
 # As the real ones: what is not defined goes to stderr, and the exit code is 1.
 STATUS = """\
 #!/bin/sh
-[ "$*" = "-master -af Name MyAddress" ] || exit 2
+[ "$1" = -pool ] || exit 0  # The collector that it chooses by itself has just started.
+[ "$*" = "-pool 127.0.0.1 -master -af Name MyAddress" ] || exit 2
 cat "${0%/*}/machines"
 """
 CONFIG_VAL = """\
 #!/bin/sh
-[ "$1 $3" = "-name -master" ] || exit 2
-machine=$2; code=0; shift 3
+[ "$1 $2 $3 $5" = "-pool 127.0.0.1 -name -master" ] || exit 2
+machine=$4; code=0; shift 5
 if ! [ -e "${0%/*}/$machine" ]; then
     echo "Can't find address for master '$machine' in local pool" >&2
     exit 1
@@ -75,7 +76,7 @@ def test_what_hadelect_runs_must_not_be_in_daemon_list(daemon: str) -> None:
 @pytest.mark.parametrize(
     ("machines", "said"),
     [
-        ({"cm1": CM}, "no condor_master of cm2 is in the collector"),
+        ({"cm1": CM}, "no condor_master of cm2 is in any collector"),
         ({"cm1": CM, "cm2": None}, "cm2 does not answer condor_config_val"),
         ({"cm1": CM, "cm2": SUBMIT}, "DAEMON_LIST on cm2 lacks COLLECTOR"),
         (
