@@ -94,6 +94,8 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
         report = with_state_faults(report, state_faults(config))
     except ConfigError as error:
         report = report_of_error(error)
+    except OSError as error:  # Not a file of the configuration, but a place that it names.
+        report = report_of_error(ConfigError([f"{error}; check that disk"], unreadable=True))
     end_as_plugin(asdict(report), report.lines(), form)
 
 

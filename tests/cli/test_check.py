@@ -190,6 +190,12 @@ def test_advice(good: Path, sets: list[str], said: str) -> None:
     assert said in output
 
 
+def test_a_place_that_cannot_be_looked_at(good: Path) -> None:
+    """As on a disk that gives I/O errors."""
+    code, output = run("--config", str(good), "--set", f"HAD_PRE_START=/{'x' * 300}")
+    assert (code, "File name too long" in output) == (3, True), output
+
+
 @pytest.mark.parametrize(("words", "code"), [(("check", "config"), 2), (("had",), 78)])
 def test_a_kernel_without_pidfds(words: tuple[str, ...], code: int) -> None:
     """No kernel has a system call with this number."""
