@@ -100,7 +100,9 @@ class StateView:
             except StoreError as error:
                 self.warnings = (str(error),)
                 continue
-            self._versions, self.asides = found
+            versions, self.asides = found
+            # A repair stores its version a second time.
+            self._versions = list({kept.line.version: kept for kept in versions}.values())
             self.warnings = store.warnings
             self._raise_alarms()
         self.touch()

@@ -40,6 +40,8 @@ def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
     pool.have_scripts(10)
     (copy,) = pool.saved(damaged)
     assert scripts_in(copy.files) == 8
+    listed = [str(kept["version"]) for kept in pool.listed(damaged)["versions"]]
+    assert len(set(listed)) == len(listed), "the repaired version is listed once"
     warning(other, damaged.name, f"state forget {copy.name}")
     pool.lab.never_two()
 
