@@ -509,10 +509,8 @@ def two_schedulers(runs: Sequence[Run], events: Sequence[Event]) -> list[Failure
         earlier, later = sorted((one, other), key=lambda run: run.term)
         sure = one.exact and other.exact and not _follows(later, earlier, runs)
         if sure and slack < end - begin < float("inf"):
-            text = (
-                f"two schedulers ran at once for {end - begin:.1f} s:"
-                f" on {one.member} (term {one.term}) and {other.member} (term {other.term})"
-            )
+            places = (f"{run.member} (term {run.term or 'unknown'})" for run in (one, other))
+            text = f"two schedulers ran at once for {end - begin:.1f} s: on {' and '.join(places)}"
             found.append(Failure(What.TWO_SCHEDULERS, text, begin, end))
     return merged(found, 60)
 
