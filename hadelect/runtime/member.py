@@ -44,6 +44,7 @@ from hadelect.runtime.admin.status import (
     explain_reply,
     file_warning,
     line_of,
+    outdated_program,
     own_file_difference,
     page,
     status_dict,
@@ -376,6 +377,7 @@ class Member:
             *self._still_true(self._facts.warnings),
             *filter(None, own + files),
             *self._for_next_start(),
+            *outdated_program(self.rules, self.driver.state.controllee),
         ]
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
             warnings.append(unfenced(self.rules))

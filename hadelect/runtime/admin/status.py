@@ -4,8 +4,10 @@ Law 1: these are pure functions of (facts, digests, state, now); any thread may 
 Law 2: users' scripts rely on the names and nesting of the JSON: keys are only ever added.
 """
 
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
@@ -37,7 +39,15 @@ from hadelect.core.text import (
     refused,
 )
 from hadelect.core.versions import Replica, Version, conflicting
-from hadelect.core.vocabulary import CommandKind, Millis, Name, PoolSettings, Role, Rules
+from hadelect.core.vocabulary import (
+    CommandKind,
+    ControlleeState,
+    Millis,
+    Name,
+    PoolSettings,
+    Role,
+    Rules,
+)
 from hadelect.pb.control_pb2 import (
     Agreement,
     CheckStatus,
@@ -312,6 +322,18 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
             f" {', '.join(groups[usual])} ({usual}):"
             " compare what `hadelect check config --format json` says on them"
         )
+
+
+def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
+    """After an upgrade of its package, the scheduler still runs the deleted file."""
+    if controllee.state is not ControlleeState.RUNNING:
+        return
+    with contextlib.suppress(OSError):
+        if Path(f"/proc/{controllee.pid}/exe").readlink().name.endswith(" (deleted)"):
+            yield (
+                f"the program of {rules.identity.controllee} on {rules.me} was replaced:"
+                " `hadelect restart` starts the new one"
+            )
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
