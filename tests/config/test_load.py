@@ -59,8 +59,8 @@ def test_lines_behind_an_include_win_against_htcondors_files(good: Path) -> None
 
 
 def test_an_existing_pool(tmp_path: Path) -> None:
-    """The lines that README.md gives, typed beside HTCondor's own files: the sample of today's
-    manual says nothing of trust between hosts.
+    """Three lines beside HTCondor's own files, as 0.2.0 advised. The sample of HTCondor's manual
+    says nothing of trust between hosts.
     """
     (tmp_path / "config.d").mkdir()
     (tmp_path / "condor_config").write_text(
@@ -70,10 +70,8 @@ def test_an_existing_pool(tmp_path: Path) -> None:
         line for line in SAMPLE.read_text().splitlines(keepends=True) if "HOSTALLOW" not in line
     )
     (tmp_path / "config.d" / "30-ha.config").write_text(f"{section}\nHAD_LOG = /tmp/HADLog\n")
-    readme = (Path(__file__).parents[2] / "README.md").read_text()
-    typed = readme[readme.index("       include : /etc/condor") :].partition("\n\n   Then")[0]
     path = tmp_path / "hadelect.conf"
-    path.write_text(typed.replace("/etc/condor/", ""))
+    path.write_text("include : condor_config\nNEGOTIATOR_ARGS = -f\nHAD_ALLOW_INSECURE = true\n")
     config = load(path, ["NEGOTIATOR=/bin/sleep"], {}, member=CM1.name)
     assert [entry.name for entry in config.members] == [CM1.name, CM2]
     assert config.controllee.argv == ("/bin/sleep", "-f")
