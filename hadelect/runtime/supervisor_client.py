@@ -277,6 +277,7 @@ class Errands:
         self._environment: dict[str, str] = {}  # For all commands.
         self._of_probe: list[list[str]] = []
         self._user: Body | None = None  # Runs the probe.
+        self.probed_pid = 0  # The controllee's.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
         self._is_lost = False
 
@@ -308,7 +309,8 @@ class Errands:
             self._arm(effect, 0, self._nothing_to_do)
             return
         probe = effect.errand is CommandKind.CHECK
-        environment = [*(self._of_probe if probe else []), *self._environment_for(effect)]
+        of_probe = [*self._of_probe, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
+        environment = [*of_probe, *self._environment_for(effect)]
         body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
         limit_ms = int(spec.timeout * 1000)
         user = self._user if probe else None
@@ -688,6 +690,7 @@ class SupervisorClient:
         self._outputs += readers(packet.fds, self._hear_output)
         if number(packet.body, "term") in self._titles and self._term:
             note_running(self._fence, self._term)
+            self.errands.probed_pid = pid
             self._on_event(ControlleeChanged(self._term, _RUNNING, pid=pid, since=since))
 
     def _hear_output(self, stream: str, line: str) -> None:

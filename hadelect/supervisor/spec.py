@@ -38,9 +38,11 @@ NOT_FOR_CONTROLLEES = (
 FAMILY_SESSION = "_CONDOR_SEC_USE_FAMILY_SESSION"
 # A negotiator asks the collector beside it, not a random one that may be dead (37 s without a
 # match). And it sends no accounting ads, for which it would wait 25 s for a dead collector.
+# It wakes up often, so that the built-in probe can tell an idle one from a hung one.
 FOR_NEGOTIATORS = {
     "_CONDOR_HAD_USE_PRIMARY": "True",
     "_CONDOR_NEGOTIATOR_ADVERTISE_ACCOUNTING": "False",
+    "_CONDOR_TOUCH_LOG_INTERVAL": "5",
 }
 
 

@@ -1,5 +1,6 @@
 """The configuration in deploy/ is in order: nothing in them that hadelect would warn of."""
 
+import os
 import subprocess
 import time
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config import parser
+from hadelect.config.commands import NEGOTIATOR_PROBE
 from hadelect.config.load import load
 from hadelect.config.schema import builtins
 from hadelect.config.values import Settings
@@ -36,12 +38,10 @@ def test_slurm(tmp_path: Path) -> None:
 def test_pbs(tmp_path: Path, file: str) -> None:
     """Both examples for pbs_server, on a head node where everything is installed."""
     (tmp_path / "server_priv").mkdir()
-    (tmp_path / "pbs_server").symlink_to("/bin/sleep")
     installed = [
         "HAD_MEMBER=head1:51450",
         f"PBS_HOME={tmp_path}",
-        f"PBS_SERVER={tmp_path}/pbs_server",
-        "PBS_SERVER_CHECK=/bin/true",
+        f"LIBEXEC={DEPLOY}/pbs",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
     config = load(DEPLOY / "pbs" / file, installed, {})
@@ -49,6 +49,63 @@ def test_pbs(tmp_path: Path, file: str) -> None:
     assert not not_shared
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
+    no_qstat = subprocess.run(dict(config.errands)["CHECK"].argv, env={"PATH": "/"}, check=False)
+    assert no_qstat.returncode == 3
+
+
+def test_sigterm_becomes_qterm(tmp_path: Path) -> None:
+    """The stand-ins: a server that only qterm ends, with its own exit code."""
+    os.mkfifo(tmp_path / "orders")
+    (tmp_path / "qterm").write_text(f'#!/bin/sh\necho "$*" > {tmp_path}/orders\n')
+    (tmp_path / "qterm").chmod(0o755)
+    server = f"trap '' TERM; echo up; read order < {tmp_path}/orders; echo $order; exit 7"
+    with subprocess.Popen(
+        [DEPLOY / "pbs/pbs-server", "/bin/sh", "-c", server],
+        env={"PATH": str(tmp_path)},
+        stdout=subprocess.PIPE,
+    ) as wrapper:
+        assert wrapper.stdout.readline() == b"up\n"
+        wrapper.terminate()
+        assert (wrapper.stdout.read(), wrapper.wait()) == (b"-t quick localhost\n", 7)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (["job_state.new", "job_state.old"], "job_state.new"),
+        (["job_state", "job_state.new", "job_state.old"], "job_state"),
+        (["job_state.new"], None),  # The very first save: it may be half written.
+    ],
+)
+def test_an_interrupted_save_of_slurmctld(tmp_path: Path, before: list[str], after: str) -> None:
+    for name in before:
+        (tmp_path / name).write_text(name)
+    hook = [DEPLOY / "slurm/finish-save", tmp_path, "sh", "-c", "exit 5"]
+    assert subprocess.run(hook, check=False).returncode == 5
+    state = tmp_path / "job_state"
+    assert (state.read_text() if state.exists() else None) == after
+
+
+@pytest.mark.parametrize(
+    ("name", "script", "passes"),
+    [
+        ("condor_negotiator", "while :; do :; done", True),
+        ("condor_negotiator", "kill -STOP $$", False),
+        ("a_wrapper", "kill -STOP $$", True),
+    ],
+)
+def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, *, passes: bool) -> None:
+    """Here `sleep` waits for a line, and ends the probe with SIGKILL after the last."""
+    (tmp_path / "sleep").write_text("#!/bin/sh\nread line || kill -9 $PPID\n")
+    (tmp_path / "sleep").chmod(0o755)
+    with subprocess.Popen([name, "-c", script], executable="/bin/sh") as negotiator:
+        if "STOP" in script:
+            os.waitpid(negotiator.pid, os.WUNTRACED)
+        given = {"HADELECT_PID": str(negotiator.pid), "PATH": f"{tmp_path}:/usr/bin:/bin"}
+        rounds = b"\n" * (10_000 if passes else 20)
+        probe = subprocess.run(NEGOTIATOR_PROBE.argv, env=given, input=rounds, check=False)
+        negotiator.kill()
+    assert probe.returncode == (0 if passes else -9)
 
 
 def test_htcondor(tmp_path: Path) -> None:
@@ -63,6 +120,7 @@ def test_htcondor(tmp_path: Path) -> None:
     config = load(DEPLOY / "htcondor" / "hadelect.conf", installed, {})
     assert not config.warnings
     assert config.controllee.argv == (f"{tmp_path}/condor_negotiator", "-f")
+    assert dict(config.errands)["CHECK"] == NEGOTIATOR_PROBE
 
     def condors(file: str, name: str) -> list[str]:
         read = parser.read(DEPLOY / "htcondor" / file, (), {}, builtins("cm1"))
