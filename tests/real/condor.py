@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 
 from tests.e2e.lab import until
-from tests.real.machines import DOMAIN, Machine, Site
+from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
 NAMES = ("cm1", "cm2", "cm3", "submit")
@@ -55,11 +55,11 @@ CLAIM_WORKLIFE = 0
 """
 JOBS = """
 executable = /bin/sleep
-arguments = 4
+arguments = 0
 transfer_executable = false
 request_memory = 32
 request_disk = 1
-queue 1500
+queue 3000
 """
 
 
@@ -114,6 +114,11 @@ class Pool:
             ask = f"condor_status -pool {manager.full_name} -any -af MyType"
             full = f"[ $({ask} | grep -cxE 'Machine|Submitter|Scheduler') -ge 5 ]"
             self.submit.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
+
+    def configure(self, line: str) -> None:
+        """In hadelect.conf of all members."""
+        conf = "/etc/hadelect/hadelect.conf"
+        on_all(self.managers, f"echo '{line}' >> {conf}; sync {conf}; hadelect reload")
 
     def _userprio(self, options: str) -> str:
         leader = self.negotiators.leader()

@@ -196,6 +196,11 @@ class Machine:
 
         until(succeeds, seconds, lambda: f"{self}# {script}\n{self.tried(script).stdout}")
 
+    def open_files(self, program: str) -> int:
+        """The soft limit of its oldest process."""
+        limits = self.sh(f"grep 'open files' /proc/$(pgrep -ox {program[:15]})/limits")
+        return int(limits.split()[3])
+
     def pids_of(self, program: str) -> list[int]:
         """Of its services' living processes with this name, as the host numbers them."""
         found = []

@@ -2,18 +2,22 @@
 
 import contextlib
 import itertools
+import math
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.condor import CONFIG, NAMES, Pool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
 
 FACTORS = itertools.count(2001)
+LEASE = 3
+STALL = 15  # Seconds without a match. A wait for a dead collector takes 20 or more.
 
 
 def typed(command: str) -> str:
@@ -39,20 +43,23 @@ def mark_priorities(pool: Pool) -> int:
 
 
 @contextlib.contextmanager
-def story(pool: Pool, name: str) -> Iterator[Machine]:
+def story(
+    pool: Pool, name: str, *, replaced_within: float = math.inf, longest_gap: float = STALL
+) -> Iterator[Machine]:
     """From a healthy pool to a healthy pool with the same priorities. Gives the leader."""
     factor, leader = mark_priorities(pool), pool.next_match()
     pool.next_match()  # One cycle later the priorities are on all members.
+    leader.wait_for(f"condor_status -pool {leader.full_name} -avail -af Name | grep slot")
     first, began = len(pool.matches) - 1, time.monotonic()
     yield leader
-    for _ in range(4):
+    for _ in range(5):
         pool.next_match()
     if elsewhere := [at for at, where in pool.matches[first:] if where is not leader]:
         print(f"{name}: {elsewhere[0] - began:.1f} s until another negotiator's match")
-    times = [at for at, _ in pool.matches[first:]]
-    print(
-        f"{name}: at most {max(b - a for a, b in itertools.pairwise(times)):.1f} s between matches"
-    )
+        assert elsewhere[0] - began <= replaced_within
+    gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.matches[first:]))
+    print(f"{name}: at most {gap:.1f} s between matches")
+    assert gap <= longest_gap
     assert pool.factor() == factor
     pool.negotiators.never_two()
 
@@ -103,24 +110,66 @@ def test_handover(pool: Pool) -> None:
 
 
 def test_the_leader_loses_power(pool: Pool) -> None:
-    with story(pool, "power off") as leader:
+    with story(pool, "power off", replaced_within=LEASE + 2) as leader:
         leader.power_off()
         pool.next_match(besides=leader, seconds=120)
     heal(pool)
 
 
 def test_the_leader_is_cut_off(pool: Pool) -> None:
-    with story(pool, "cut") as leader:
+    with story(pool, "cut", replaced_within=LEASE + 2) as leader:
         leader.cut()
         pool.next_match(besides=leader, seconds=120)
     heal(pool)
 
 
 def test_the_leader_reboots(pool: Pool) -> None:
+    """A file server's mount fails at that boot. `check pool` asks the collectors that are full."""
     with story(pool, "reboot") as leader:
+        leader.sh("echo '/dev/null /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
         leader.reboot()
         pool.next_match(besides=leader)
+    leader.sh("systemctl is-failed mnt.mount && systemctl is-active hadelect-had")
+    assert "4 of 4 machines answered" in leader.sh("hadelect check pool --within 30", code=None)
     heal(pool)
+
+
+def test_the_primary_returns(pool: Pool) -> None:
+    """It takes its place back, but only when its collector is full."""
+    primary = pool.managers[0]
+    pool.configure("HAD_USE_PRIMARY = true")
+    until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+    with story(pool, "returning primary", replaced_within=LEASE + 2):
+        primary.power_off()
+        pool.next_match(besides=primary)
+        primary.boot()
+        primary.wait_for("hadelect status | grep 'the collector on cm1'")
+        assert pool.next_match() is not primary
+        pool.fill_collectors()
+        until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+    pool.configure("HAD_USE_PRIMARY = false")
+    heal(pool)
+
+
+def test_the_negotiator_hangs(pool: Pool) -> None:
+    with story(pool, "hung negotiator", longest_gap=150) as leader:
+        leader.sh("pkill -STOP condor_negotiat")
+        leader.wait_for("hadelect status | grep 'probe of NEGOTIATOR failed'")
+        assert pool.next_match(seconds=150) is leader
+    heal(pool)
+
+
+def test_the_negotiator_has_the_limits_of_condor_service(pool: Pool) -> None:
+    leader = pool.negotiators.leader()
+    assert leader.open_files("condor_negotiator") == leader.open_files("condor_master") > 1024
+
+
+def test_a_replaced_negotiator_is_named(pool: Pool) -> None:
+    leader = pool.negotiators.leader()
+    leader.sh("cd /usr/sbin; cp condor_negotiator new; mv new condor_negotiator")
+    assert "was replaced" in leader.sh("hadelect check pool --within 30", code=1)
+    leader.sh("hadelect restart")
+    leader.wait_for("hadelect check pool --within 30")
 
 
 def test_htcondor_is_restarted_on_a_standby(pool: Pool) -> None:

@@ -11,7 +11,7 @@ import pytest
 from tests.real import manual
 from tests.real.machines import Machine, Site, on_all, power_cut
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
+from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster, Stream
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
 SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
@@ -74,12 +74,14 @@ def test_a_state_file_that_is_not_slurms_is_refused(cluster: Cluster) -> None:
 
 
 @contextlib.contextmanager
-def story(cluster: Cluster, name: str, *, may_lose_seconds: float) -> Iterator[Machine]:
-    """Jobs are submitted all the while. Gives the leader."""
+def story(
+    cluster: Cluster, name: str, *, may_lose_seconds: float
+) -> Iterator[tuple[Machine, Stream]]:
+    """Jobs are submitted all the while. Gives the leader, and these jobs."""
     before = cluster.queue()
     with cluster.stream() as stream:
         at = time.monotonic()
-        yield cluster.controllers.leader()
+        yield cluster.controllers.leader(), stream
     after = cluster.queue()
     lost = [at - when for job, when in stream.accepted.items() if job not in after]
     print(
@@ -96,19 +98,39 @@ def story(cluster: Cluster, name: str, *, may_lose_seconds: float) -> Iterator[M
 
 
 def test_a_handover_loses_nothing(cluster: Cluster) -> None:
-    with story(cluster, "handover", may_lose_seconds=0) as leader:
-        leader.sh(typed("hadelect handover --reason trial"))
-        assert cluster.controllers.leader() is not leader
+    """And no sbatch fails."""
+    with story(cluster, "five handovers", may_lose_seconds=0) as (_, stream):
+        for _ in range(5):
+            leader = cluster.controllers.leader()
+            leader.sh(typed("hadelect handover --reason trial"))
+            stream.grown()
+            assert cluster.controllers.leader() is not leader
+    assert not stream.errors
 
 
 def test_slurmctld_crashes(cluster: Cluster) -> None:
-    with story(cluster, "crash", may_lose_seconds=SAVE_SECONDS) as leader:
+    """It starts again where it was, and the journal has the cause as a warning."""
+    with story(cluster, "crash", may_lose_seconds=SAVE_SECONDS) as (leader, _):
         leader.sh("pkill -9 -x slurmctld")
-    assert cluster.controllers.leader() is leader
+    for _ in range(10):
+        leader.sh("hadelect retry; pkill -9 -x slurmctld", code=None)
+        cluster.answers()
+        assert cluster.controllers.leader() is leader
+    warnings = leader.sh("journalctl -u hadelect-had -p warning -o cat")
+    assert warnings.count("signal 9") == 11, warnings
+    assert not re.search(r"^\d{4}-", warnings, re.MULTILINE)
+    leader.sh("hadelect retry", code=None)
+
+
+def test_slurmctld_has_the_limits_of_its_own_unit(cluster: Cluster) -> None:
+    leader = cluster.controllers.leader()
+    unit = leader.sh("grep -E '^(Limit|TasksMax)' /usr/lib/systemd/system/slurmctld.service")
+    assert set(unit.split()) <= set(leader.sh("systemctl cat hadelect-had").split())
+    assert leader.open_files("slurmctld") == min(65536, int(leader.sh("ulimit -Hn")))
 
 
 def test_the_leader_loses_power(cluster: Cluster) -> None:
-    with story(cluster, "power off", may_lose_seconds=SAVE_SECONDS + 5) as leader:
+    with story(cluster, "power off", may_lose_seconds=SAVE_SECONDS + 5) as (leader, _):
         leader.power_off()
 
 
@@ -139,9 +161,34 @@ def test_the_probe_does_not_blame_slurmctld(cluster: Cluster, mistake: str, repa
     leader.wait_for(PROBE)
 
 
+def test_a_mistake_that_stays_in_slurm_conf(cluster: Cluster) -> None:
+    """With the probe as hadelect runs it, only more often."""
+    leader = cluster.controllers.leader()
+    pids = leader.sh("pgrep -ox slurmctld")
+    quick = "SLURMCTLD_CHECK_INTERVAL = 1\nSLURMCTLD_CHECK_FAILURES = 1\n"
+    leader.write("/etc/hadelect/config.d/quick.conf", quick)
+    leader.sh("hadelect reload; echo NoSuchOption=1 >> /etc/slurm/pool.conf")
+    leader.wait_for("hadelect status | grep 'tells nothing'")
+    leader.sh("! scontrol reconfigure; sed -i '$d' /etc/slurm/pool.conf")
+    leader.sh("rm /etc/hadelect/config.d/quick.conf; hadelect reload")
+    all_ok(leader)
+    assert leader.sh("pgrep -ox slurmctld") == pids
+
+
+def test_the_monitors_mail_arrives(cluster: Cluster) -> None:
+    """Exim delivers it after the monitor has ended."""
+    login, (standby,) = cluster.login, cluster.controllers.standbys()
+    login.sh("systemctl stop hadelect-had")
+    standby.sh("systemctl stop hadelect-had")  # No majority, no scheduler.
+    login.wait_for("systemctl start hadelect-monitor; grep -r '^Subject: ' /var/mail")
+    on_all([login, standby], "systemctl start hadelect-had")
+    cluster.answers()
+    all_ok(standby)
+
+
 def test_the_probe_finds_a_hung_slurmctld(cluster: Cluster) -> None:
     leader = cluster.controllers.leader()
-    leader.sh("pkill -STOP -x slurmctld")
+    leader.sh(f"{PROBE}; pkill -STOP -x slurmctld")
     leader.sh(PROBE, code=1)
     leader.sh("pkill -CONT -x slurmctld")
     leader.wait_for(PROBE)
