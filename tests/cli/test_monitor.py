@@ -442,12 +442,13 @@ PAGE = (ROOT / "docs/admin/monitor.md").read_text()
 
 def test_the_line_for_cron_works_as_typed(monitored: Monitored) -> None:
     """It sends the mail and says nothing itself; the unit of systemd runs the same command."""
-    line = next(line for line in PAGE.splitlines() if "root /usr/local/bin/hadelect" in line)
+    line = next(line for line in PAGE.splitlines() if "root /usr/bin/hadelect" in line)
     *times, user, command = line.strip().split(maxsplit=6)
     assert (times, user) == (["*/5", "*", "*", "*", "*"], "root")
     unit = (ROOT / "deploy/systemd/hadelect-monitor.service").read_text()
+    unit = unit.replace("/usr/local/bin/", "/usr/bin/")  # As in the package.
     assert f"\nExecStart={command.removesuffix(' >/dev/null')}\n" in unit
-    command = command.replace("/usr/local/bin/hadelect", " ".join(command_line()))
+    command = command.replace("/usr/bin/hadelect", " ".join(command_line()))
     monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
     said = ""
     while not said:  # A member that is slow to answer is read by the next run.

@@ -146,19 +146,21 @@ async def listed(one: Running) -> Any:
     return json.loads((await typed(one, "list", "--format", "json")).stdout)
 
 
-async def test_adopt_is_undone_by_the_command_that_it_names(tmp_path: Path) -> None:
+async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) -> None:
     async with running(alone(tmp_path), policy) as one:
         refused = await typed(one, "adopt", "--reason", "a test")
         assert (refused.exit_code, "nothing to adopt" in refused.stderr) == (1, True)
+        (one.root / "job").write_bytes(b"first")
+        await done(one, "adopt")
+        (one.root / "job").write_bytes(b"second")  # An edit on the last leader is taken.
+        await until(lambda: one.daemon.state_view.asides)
+        name = (await listed(one))["asides"][0]["name"]
         for content in (b"first", b"second"):
-            (one.root / "job").write_bytes(content)
-            answer = await done(one, "adopt")
-        for content in (b"first", b"second"):
-            (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` undoes", answer)
             answer = await done(one, "restore", name)
             assert one.content() == {"job": content}
-        saved = (await listed(one))["asides"]
-        assert [copy["concern"] for copy in saved] == ["kept", "kept"]
+            (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` undoes", answer)
+        saved = sorted((await listed(one))["asides"], key=lambda copy: copy["concern"])
+        assert [copy["concern"] for copy in saved] == ["alarm", "kept"]
         await done(one, "restore", saved[0]["path"])
         assert one.content() == {"job": b"first"}
         refused = await typed(one, "restore", "nonsense", "--reason", "a test")
