@@ -43,7 +43,7 @@ $(VENV)/installed: pyproject.toml scripts/make-venv
 	touch $@
 
 $(VENV)/developed: $(VENV)/installed
-	scripts/make-venv $(VENV) '.[dev]'
+	scripts/make-venv $(VENV) '.[dev]' --no-compile  # Most of it is never imported.
 	touch $@
 
 # dist/hadelect_*.deb, for the Debian or Ubuntu release of this machine.

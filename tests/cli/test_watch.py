@@ -83,6 +83,7 @@ def test_the_member_goes_away(pool: Pool) -> None:
     watching.close()
 
 
+@pytest.mark.full
 def test_a_member_without_room_for_watchers(pool: Pool) -> None:
     """A member that accepts no more watchers is polled."""
     member = pool.member(healthy(pool.names, pool.names[0]))

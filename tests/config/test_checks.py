@@ -246,6 +246,7 @@ VALUES = st.text(max_size=20) | st.sampled_from(
 )
 
 
+@pytest.mark.full
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=200)
 @given(st.lists(st.tuples(st.sampled_from(NAMES), VALUES), max_size=5))
 def test_no_value_crashes(loaded: Load, pairs: list[tuple[str, str]]) -> None:

@@ -3,8 +3,6 @@
 import time
 from collections.abc import Callable
 
-import pytest
-
 from tests.e2e.administrator import typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
@@ -29,7 +27,6 @@ def running(lab: Lab) -> list[str]:
     return [run.member for run in lab.journal.running()]
 
 
-@pytest.mark.quick
 @proves("paused")
 def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
     """It is killed and stays away, an operator starts it, its HAD restarts, the pause ends."""

@@ -12,7 +12,6 @@ LONG = 14  # Seconds: the lease of the pool.
 SILENCE = 16 + LONG  # Whoever lost its disk is silent for 15 s; the old leader lives for a lease.
 
 
-@pytest.mark.quick
 @pytest.mark.slow
 @proves("voter_disk_lost", mode="majority")
 def test_a_replaced_disk_and_a_file_with_the_default_lease(build):

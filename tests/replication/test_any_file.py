@@ -26,6 +26,7 @@ from hadelect.replication.manifest import (
     header_hash,
 )
 from tests.replication.machines import Member, replicate, same, tree
+from tests.seeds import few_first
 
 Pair = tuple[Member, Member]
 YEAR_NS = 365 * 86400 * 10**9
@@ -406,9 +407,7 @@ def make_readable(top: Path) -> None:
 
 
 @needs_root
-@pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.full) for n in range(4, 30))]
-)
+@pytest.mark.parametrize("seed", few_first(range(30), 1))
 def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, seed: int) -> None:
     """The daemons have no privileges. The lead changes, and the daemons restart."""
     leader, standby = pair

@@ -253,6 +253,7 @@ def told_of(*daemons: Running) -> pb.Daemons:
     )
 
 
+@pytest.mark.full
 async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> None:
     """A new member that no configuration file lists gets the state; a removed one does not."""
     members, daemons = addresses(3), addresses(3)

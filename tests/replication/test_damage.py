@@ -74,6 +74,7 @@ def test_a_snapshot_that_comes_late_still_sees_the_deletion(
     assert cause(target.snap()) is BreakCause.VANISHED
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("at_once", [50, 2, 1])
 def test_files_that_are_emptied_in_place_are_saved_whole(target: Member, at_once: int) -> None:
     submit(target, 50)
@@ -222,6 +223,7 @@ def test_a_file_is_refilled_whole_or_not_at_all(source: Member) -> None:
     assert (source.queue.stat().st_size, source.queue.stat().st_mode & 0o7777) == (0, 0o640)
 
 
+@pytest.mark.full
 def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
     target: Member, tmp_path: Path
 ) -> None:

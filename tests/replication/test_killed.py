@@ -48,6 +48,7 @@ def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.Monkey
     assert _killed("snapshot", place, _before_a_step) > 12
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("what", ["snapshot", "receive", "catch up", "restore", *SAVING])
 def test_torn_writes(what: str, place: Path) -> None:
     """The same if half of a write has reached the disk, any of them."""

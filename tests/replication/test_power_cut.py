@@ -17,6 +17,7 @@ from hadelect.replication import file_tree, file_watcher
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
 from tests.replication.machines import Member, replicate, same
+from tests.seeds import few_first
 
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
 
@@ -141,9 +142,7 @@ def work(member: Member, dice: random.Random) -> None:
     (member.spool / "turn").write_bytes(dice.randbytes(9))
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(n, marks=pytest.mark.full) for n in range(2, 20))]
-)
+@pytest.mark.parametrize("seed", few_first(range(20), 1))
 def test_power_cuts_as_leader_and_as_standby(
     pair: tuple[Machine, Member], monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

@@ -35,6 +35,7 @@ def used(path: Path) -> int:
     return (found.f_blocks - found.f_bfree) * found.f_frsize
 
 
+@pytest.mark.full
 def test_a_shadow_takes_no_room(disk: Path) -> None:
     """Neither of what was snapped, nor of what was fetched and installed, nor a copy kept aside;
     and what is written over afterwards is written over in the live file alone.

@@ -14,6 +14,7 @@ from tests.replication.machines import Member, fill, tree
 DAY = 86400
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("keep", "cost"), [(3, 48), (5, 25), (10, 5), (20, 3)])
 @pytest.mark.parametrize("each", [20, 600])
 def test_a_mistake_of_the_last_day_can_be_undone(keep: int, cost: int, each: int) -> None:
@@ -42,6 +43,7 @@ def test_few(keep: int, kept: set[int]) -> None:
     assert retained(taken, keep, -99.0) == kept
 
 
+@pytest.mark.full
 def test_old_versions_are_whole_and_the_disk_is_bounded(
     place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -650,6 +650,7 @@ def test_what_vanishes_under_a_scan(source: Member, monkeypatch: pytest.MonkeyPa
     assert tree(source.path / ".spool.hadelect") == tree(source.spool)
 
 
+@pytest.mark.full
 def test_a_busy_directory(source: Member, target: Member) -> None:
     """Jobs come, change and go all the while: a version can be taken at any time, and is whole."""
     stop = threading.Event()

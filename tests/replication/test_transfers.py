@@ -128,6 +128,7 @@ async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
         await working
 
 
+@pytest.mark.full
 async def test_a_rate_limited_sender_does_not_time_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

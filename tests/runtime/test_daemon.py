@@ -36,6 +36,7 @@ async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
     assert (had.home / "state" / "history").read_text().count("\n") >= 5
 
 
+@pytest.mark.full
 async def test_systemd_has_patience(had: Had) -> None:
     """A member that waits in PRE until an earlier scheduler is dead, and one whose scheduler stops
     slowly, ask systemd for more time, again and again: it would end them after 90 s.
@@ -85,6 +86,7 @@ async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: Had) -> None:
     assert had.ends() == 0
 
 
+@pytest.mark.full
 async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
     """Systemd's soft limit of 1024: the daemon raises its own; the controllee's stays."""
     given = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -450,6 +450,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
         assert [facts(running) for running in pool] == before
 
 
+@pytest.mark.full
 @spoiled
 async def test_a_certificate_that_peers_would_refuse_is_refused(
     tmp_path: Path, spoil: Callable[..., Any], words: str
@@ -495,6 +496,7 @@ def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
     assert len(written(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
 
 
+@pytest.mark.full
 async def test_a_standby_counts_all_that_agreed_on_a_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,8 @@ import os
 import signal
 import socket
 
+import pytest
+
 from hadelect.core.vocabulary import Name
 from hadelect.runtime.memory import decode
 from hadelect.runtime.store import FILE, Store, Voters
@@ -47,6 +49,7 @@ def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
     assert f"the voters' list in force is {me} {other} already" in again.stdout
 
 
+@pytest.mark.full
 async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
     """Also while that one's daemon has crashed: its supervisor starts another. Its list stays."""
     had.start()

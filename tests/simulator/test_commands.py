@@ -24,6 +24,7 @@ def call(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
     return swarm_command.main()
 
 
+@pytest.mark.full
 def test_many_days_end_with_a_summary(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -46,6 +47,7 @@ def test_a_long_run_says_how_far_it_is(
     assert first.endswith(": 0 violations")
 
 
+@pytest.mark.full
 def test_several_processes_live_the_same_days(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -83,6 +85,7 @@ def test_every_kind_of_fault_has_its_row() -> None:
     assert [name for name in BLOWS if not hasattr(Aim, name)] == []
 
 
+@pytest.mark.full
 def test_one_day_shows_its_log(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

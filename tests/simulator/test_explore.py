@@ -20,6 +20,7 @@ def forgets(rules: Rules, found: Record | None, same_boot: bool, now: Millis) ->
     return replace(decision, state=replace(decision.state, promise=None))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("pool", POOLS)
 def test_no_order_of_a_few_events_breaks_a_law(pool: str) -> None:
     """From a settled pool, a contested leader and a restarted voter (`make explore`: deeper)."""

@@ -123,6 +123,7 @@ def test_a_rolling_change_moves_nothing(
         assert agreed(world)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("mode", list(Arbitration))
 def test_a_storm_of_reloads_moves_nothing(mode: Arbitration) -> None:
     """Another timing every 7 ms at one member or another."""

@@ -216,6 +216,7 @@ def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
         pool.world.run_for(SETTLE_MS)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_ordinary_failovers_ask_and_alarm_nobody(mode: Arbitration) -> None:
     """Each member loses power as leader, and stays off for longer than REPLICATION_MAX_LAG."""

@@ -23,7 +23,7 @@ ROOT = Path(__file__).parent.parent.parent
 
 @pytest.mark.no_cover  # Tracing every line would make it several times slower.
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("first", few_first(range(0, SEEDS, PART), 2))
+@pytest.mark.parametrize("first", few_first(range(0, SEEDS, PART), 1))
 def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFactory) -> None:
     """Safety, stability and liveness hold on every day of the swarm; whoever comes last sees that
     everything that can happen has happened.
@@ -50,6 +50,7 @@ def everybodys(factory: pytest.TempPathFactory) -> Path:
     return own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("hash_seed", ["1", "4711"])
 def test_a_seed_is_one_day(hash_seed: str) -> None:
     """The same seed lives the same day, to the last throw of the dice, in another process, too. No

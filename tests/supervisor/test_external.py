@@ -48,6 +48,7 @@ def test_killed_by_command(two: Pair) -> None:
     assert count(two, "stop") == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("by_hand", [True, False])
 def test_ends_by_itself(two: Pair, by_hand: bool) -> None:
     """A crash, or an administrator who stops it by the other manager: an end by itself, and the

@@ -135,6 +135,7 @@ def test_a_full_disk_takes_no_name_of_who_holds_the_lock(tmp_path: Path) -> None
     assert (tmp_path / "lock").read_text() == ""
 
 
+@pytest.mark.full
 def test_a_program_that_is_never_executed(had: Had) -> None:
     """Its file server does not answer, say: the leader hears of it, as of one that is not there."""
     had.ready()

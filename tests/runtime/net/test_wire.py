@@ -121,6 +121,7 @@ def any_of(kind: type[core.Message]) -> st.SearchStrategy[core.Message]:
 KINDS = typing.get_args(core.Message)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
@@ -140,6 +141,7 @@ def test_noise_is_refused_with_a_reason(noise: bytes) -> None:
         OURS.decode(noise)
 
 
+@pytest.mark.full
 @settings(max_examples=200, deadline=None)
 @given(st.data())
 def test_a_damaged_message_is_refused_or_still_a_message(data: st.DataObject) -> None:
