@@ -28,7 +28,8 @@ from hadelect.runtime.clock import boottime_ms
 #
 # Law 1: the kernel queues an event before the writer's system call returns. So an empty result
 #        proves that nothing was written between two polls. The exceptions are mapped memory and
-#        hard links; unseen_writes.py finds those writes.
+#        hard links; unseen_writes.py finds those writes. Writes of another NFS client are found
+#        only by the full comparison.
 # Law 2: a directory is watched before it is listed.
 # Law 3: if the paths are not known, the result is EVERYWHERE.
 

@@ -11,6 +11,7 @@ import pytest
 from tests.real import manual
 from tests.real.machines import Machine, Site, on_all, power_cut
 from tests.real.manual import DEPLOY, all_ok
+from tests.real.packages import CHECKOUT
 from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster, Stream
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
@@ -246,14 +247,27 @@ def test_what_else_the_package_has(cluster: Cluster) -> None:
     assert not login.sh("dpkg --verify hadelect")
 
 
-def test_purging_stops_the_member_and_keeps_saved_copies(cluster: Cluster, package: Path) -> None:
-    """The next installation names a unit that hides its own, and starts nothing."""
+def test_purging_stops_the_member_and_keeps_saved_copies(cluster: Cluster) -> None:
     witness, saved = cluster.login, "/var/lib/hadelect/replication/aside"
     witness.sh(f"systemctl is-active hadelect-had; mkdir -p {saved}/7.42; touch {saved}/7.42/queue")
+    witness.sh("cp -aH /usr/lib/hadelect/current /opt/clone")  # For the next story.
     assert saved in witness.sh(manual.typed("operate.md", "apt-get purge hadelect") + " -y")
     assert witness.sh("find /var/lib/hadelect ! -type d").split() == [f"{saved}/7.42/queue"]
     witness.sh("! pgrep -f 'hadelect[.]supervisor' && test ! -e /usr/lib/hadelect")
-    witness.write("/etc/systemd/system/hadelect-had.service", "[Service]\nExecStart=/bin/true\n")
+
+
+def test_from_git_to_the_package(cluster: Cluster, package: Path) -> None:
+    """By the commands that the installation prints. It starts and restarts nothing itself."""
+    witness, runs = cluster.login, "pgrep -af 'hadelect[.]supervisor'"
+    command = '#!/bin/sh\nexec /opt/clone/bin/python -P -m hadelect.cli.main "$@"\n'
+    witness.write("/usr/local/bin/hadelect", command)
+    unit = (CHECKOUT / "deploy/systemd/hadelect-had.service").read_text()
+    witness.write("/etc/systemd/system/hadelect-had.service", unit)
+    witness.sh("chmod +x /usr/local/bin/hadelect; systemctl enable --now hadelect-had")
+    before = witness.sh(runs)
     (printed,) = manual.install([witness], package)
-    assert "rm /etc/systemd/system/hadelect-had.service" in printed
-    witness.sh("systemctl is-active hadelect-had hadelect-replication", code=3)
+    assert witness.sh(runs) == before
+    witness.sh("systemctl is-active hadelect-replication", code=3)
+    witness.sh("\n".join(re.findall("^    (rm .*|systemctl .*)", printed, re.MULTILINE)))
+    assert "/usr/lib/hadelect/builds/" in witness.sh(runs)
+    witness.sh("systemctl is-enabled hadelect-had")
