@@ -162,7 +162,7 @@ def security(settings: Settings, config: Config) -> None:
     for name in given:
         file = settings.path(name)
         if file is not None and not os.access(file, os.R_OK):
-            settings.error(
+            settings.not_there(
                 name, "must be a file that can be read", "correct the path or its permissions"
             )
     if given or all(is_loopback(entry.host) for entry in config.voters):
@@ -218,7 +218,7 @@ def controllee(settings: Settings, config: Config) -> None:
         remedy = f"correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
-        settings.error(name, "this program does not exist", remedy)
+        settings.not_there(name, "this program does not exist", remedy)
     elif not os.access(program, os.X_OK):
         settings.error(name, "this program is not executable", f"chmod +x {program}")
     _fence(settings, config)

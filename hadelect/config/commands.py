@@ -93,7 +93,8 @@ def runnable(settings: Settings, spec: ErrandSpec) -> None:
         allowed = "the program must be given with its full path"
         settings.error(spec.name, allowed, f"write {found}" if found else "begin it with /")
     elif not Path(program).is_file():
-        settings.error(spec.name, f"{program} does not exist", "correct the path, or install it")
+        remedy = "correct the path, or install it"
+        settings.not_there(spec.name, f"{program} does not exist", remedy)
     elif not os.access(program, os.X_OK):
         settings.error(spec.name, f"{program} is not executable", f"chmod +x {program}")
 
@@ -199,7 +200,7 @@ def _program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
     if words and shutil.which(program) is None:
         if "=" in program:  # Only a shell understands PASSWORD=x PROGRAM.
             program = "what it begins with"
-        settings.error(
+        settings.not_there(
             name,
             f"{program} is no program that can be run",
             "write the path of an existing one",

@@ -338,6 +338,7 @@ class Settings:
         self.errors: list[str] = [finding.line for finding in language.errors]
         self.unresolved = False  # Names cannot be resolved, and one may be this member's.
         self.whose = False  # Nothing shows which entry is this member's.
+        self.absent: set[str] = set()  # The errors about files that are not there now.
         self.is_client = False  # They are read only to ask the members.
         self.refused: set[str] = set()  # Names whose written value was replaced by the default.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
@@ -415,7 +416,8 @@ class Settings:
             self._refuse(name, Refused(allowed, "list fewer"))
             return ()
         is_shared = self._names_shared_port(texts)
-        if any("?" in entry for entry in texts) or (is_shared and not self._has_run()):
+        may_share = is_shared and (self.is_client or self.has_run())  # As in release 0.1.0.
+        if any("?" in entry for entry in texts) or (is_shared and not may_share):
             self._refuse(name, shared_port(name, texts))
             return ()
         if is_shared:
@@ -428,10 +430,10 @@ class Settings:
                 self._refuse(name, refused)
         return tuple(found)
 
-    def _has_run(self) -> bool:
-        """Release 0.1.0 ran on the shared port where that was free, and such a member goes on."""
+    def has_run(self) -> bool:
+        """Whether a member has ever started with this HAD_STATE_DIR."""
         state_dir = self.path("HAD_STATE_DIR") or Path("/")
-        return self.is_client or os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 (no EACCES)
+        return os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 - it never raises
 
     def _names_shared_port(self, texts: Iterable[str]) -> bool:
         """Whether a list names HTCondor's shared port, through which HTCondor's HAD may listen."""
@@ -459,6 +461,12 @@ class Settings:
 
     def error(self, name: str, allowed: str, remedy: str = "") -> None:
         self._note(self.errors, name, allowed, remedy)
+
+    def not_there(self, name: str, allowed: str, remedy: str) -> None:
+        """An error about a file that a mount may still bring."""
+        before = len(self.errors)
+        self.error(name, allowed, remedy)
+        self.absent.update(self.errors[before:])
 
     def warn(self, name: str, said: str, remedy: str = "") -> None:
         self._note(self.warnings, name, said, remedy)

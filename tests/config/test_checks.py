@@ -188,6 +188,19 @@ def test_a_member_that_has_run_on_the_shared_port_starts_again(
     assert "the port of HTCondor's collector" in warning
 
 
+@pytest.mark.parametrize("name", ["NEGOTIATOR", "NEGOTIATOR_CHECK", "HAD_POST_STOP"])
+def test_a_member_that_has_run_waits_for_a_mount(loaded: Load, tmp_path: Path, name: str) -> None:
+    def is_passing(*more: str) -> bool:
+        with pytest.raises(ConfigError) as error:
+            loaded(f"HAD_STATE_DIR={tmp_path}", f"{name}=/not/mounted", *more)
+        return error.value.passing
+
+    assert not is_passing()
+    (tmp_path / "election.record").touch()
+    assert is_passing()
+    assert not is_passing("HAD_RESTART_LIMIT=x")
+
+
 def test_the_shared_port_is_one_error(loaded: Load) -> None:
     """Not one for each entry, and no warning besides."""
     with pytest.raises(ConfigError) as error:

@@ -83,6 +83,7 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
         f"""cd {DEPLOY}/htcondor; cp hadelect.conf /etc/hadelect/; cp 99-hadelect.config {CONFIG}
         cp -r hadelect-had.service.d /etc/systemd/system/""",
     )
+    on_all(pool.managers, typed("hadelect check config"))
     for machine in (*others, last):
         machine.sh(typed("condor_reconfig"))
     last.wait_for(f"! {typed('pgrep condor_negotiat')}")
@@ -124,12 +125,16 @@ def test_the_leader_is_cut_off(pool: Pool) -> None:
 
 
 def test_the_leader_reboots(pool: Pool) -> None:
-    """A file server's mount fails at that boot. `check pool` asks the collectors that are full."""
+    """At that boot the mount with the negotiator's program fails once."""
+    late = "/etc/hadelect/config.d/late.conf"
     with story(pool, "reboot") as leader:
         leader.sh("echo '/dev/null /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
+        leader.write(late, "NEGOTIATOR = /mnt/condor_negotiator\n")
         leader.reboot()
         pool.next_match(besides=leader)
-    leader.sh("systemctl is-failed mnt.mount && systemctl is-active hadelect-had")
+    leader.sh("systemctl is-failed mnt.mount; mount --bind /usr/sbin /mnt")
+    leader.wait_for("systemctl is-active hadelect-had && systemctl is-active hadelect-replication")
+    leader.sh(f"rm {late}; sync; hadelect reload")
     assert "4 of 4 machines answered" in leader.sh("hadelect check pool --within 30", code=None)
     heal(pool)
 
