@@ -49,7 +49,6 @@ def story(
     """From a healthy pool to a healthy pool with the same priorities. Gives the leader."""
     factor, leader = mark_priorities(pool), pool.next_match()
     pool.next_match()  # One cycle later the priorities are on all members.
-    leader.wait_for(f"condor_status -pool {leader.full_name} -avail -af Name | grep slot")
     first, began = len(pool.matches) - 1, time.monotonic()
     yield leader
     for _ in range(5):
@@ -128,7 +127,8 @@ def test_the_leader_reboots(pool: Pool) -> None:
     """At that boot the mount with the negotiator's program fails once."""
     late = "/etc/hadelect/config.d/late.conf"
     with story(pool, "reboot") as leader:
-        leader.sh("echo '/dev/null /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
+        leader.sh("echo 'none /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
+        leader.sh("systemctl enable remote-fs.target")
         leader.write(late, "NEGOTIATOR = /mnt/condor_negotiator\n")
         leader.reboot()
         pool.next_match(besides=leader)
