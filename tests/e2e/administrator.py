@@ -63,13 +63,13 @@ def not_ok(host: Host, *parts: str) -> str:
 
 
 def status_ok(hosts: Sequence[Host]) -> None:
-    """Wait until no host warns of a copy; `status` on the first must be OK then."""
+    """Wait until no host warns of a copy; and `status` on the first is OK."""
 
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)
 
     until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
-    typed(hosts[0], "status")
+    until(lambda: not hosts[0].cli("status").returncode, STARTS, hosts[0].tail)
 
 
 def all_ok(hosts: Sequence[Host]) -> None:

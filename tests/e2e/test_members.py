@@ -208,6 +208,8 @@ def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
     """Its one member is off while new ones begin with the new list: it asks before it leads."""
     lab, (first,) = begun(build, among=1, hosts=3, mode=mode)
     first.end()
+    lab.never_two()
+    lab.journal.forget()  # The new ones cannot know its term, and begin below it.
     for host in lab.hosts:
         lists(lab, host, *lab.hosts)
     lab.start(*lab.hosts[1:])

@@ -1,7 +1,6 @@
 """Each kind of accident, on leader and standby: the whole job scripts stay or can be had again."""
 
 import os
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -27,7 +26,7 @@ def moved_away(state: Path) -> None:
 
 
 def replaced_by_a_file(state: Path) -> None:
-    shutil.rmtree(state / "scripts")
+    moved_away(state)  # At once: a standby would repair a slow deletion meanwhile.
     (state / "scripts").write_text("a mistake\n")
 
 
