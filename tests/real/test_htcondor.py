@@ -86,6 +86,8 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     for machine in (*others, last):
         machine.sh(typed("condor_reconfig"))
     last.wait_for(f"! {typed('pgrep condor_negotiat')}")
+    until(lambda: not pool.negotiators.running(), 60, lambda: "condor_had's negotiator runs on")
+    pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
     ended = time.monotonic()
     start = typed("systemctl daemon-reload; systemctl enable --now hadelect-replication")
     on_all(pool.managers, start)
@@ -222,8 +224,9 @@ def test_back_to_condor_had(pool: Pool) -> None:
     for machine in (last, *pool.negotiators.standbys()):
         machine.sh(typed("systemctl disable --now hadelect-had"))
     on_all(pool.managers, typed("systemctl disable --now hadelect-replication"))
+    assert not pool.negotiators.running()
+    pool.negotiators.never_two()  # From here on, condor_had decides.
     on_all(pool.managers, f"rm {typed(f'{CONFIG}/99-hadelect.config')}")
     on_all(pool.managers, typed("condor_reconfig"))
     pool.next_match(seconds=400)
     assert pool.factor() == factor
-    pool.negotiators.never_two()
