@@ -255,7 +255,8 @@ def _user(settings: Settings, config: Config) -> None:
     try:
         uid = pwd.getpwnam(user).pw_uid
     except (KeyError, ValueError):
-        settings.error(name, "no such user on this host", "create the user, or correct the name")
+        remedy = "create the user, or correct the name"
+        settings.not_there(name, "no such user on this host", remedy)
         return
     if os.geteuid() not in {0, uid}:
         settings.error(name, "only root runs programs as another user", f"run as root or {user}")

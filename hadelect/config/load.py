@@ -116,11 +116,11 @@ def load_replication(
 
 def _refusal(settings: Settings) -> ConfigError:
     alone = len(settings.errors) == 1
-    mount_is_late = settings.absent.issuperset(settings.errors) and settings.has_run()
+    may_come = settings.absent.issuperset(settings.errors) and settings.has_run()
     return ConfigError(
         settings.errors,
         settings.warnings,
-        passing=mount_is_late or (alone and settings.unresolved),
+        passing=may_come or (alone and settings.unresolved),
         whose=alone and settings.whose,
     )
 

@@ -338,7 +338,7 @@ class Settings:
         self.errors: list[str] = [finding.line for finding in language.errors]
         self.unresolved = False  # Names cannot be resolved, and one may be this member's.
         self.whose = False  # Nothing shows which entry is this member's.
-        self.absent: set[str] = set()  # The errors about files that are not there now.
+        self.absent: set[str] = set()  # The errors of `not_there`.
         self.is_client = False  # They are read only to ask the members.
         self.refused: set[str] = set()  # Names whose written value was replaced by the default.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
@@ -463,7 +463,7 @@ class Settings:
         self._note(self.errors, name, allowed, remedy)
 
     def not_there(self, name: str, allowed: str, remedy: str) -> None:
-        """An error about a file that a mount may still bring."""
+        """An error about a file or a user that a mount or a directory service may still bring."""
         before = len(self.errors)
         self.error(name, allowed, remedy)
         self.absent.update(self.errors[before:])

@@ -188,8 +188,12 @@ def test_a_member_that_has_run_on_the_shared_port_starts_again(
     assert "the port of HTCondor's collector" in warning
 
 
-@pytest.mark.parametrize("name", ["NEGOTIATOR", "NEGOTIATOR_CHECK", "HAD_POST_STOP"])
+@pytest.mark.parametrize(
+    "name", ["NEGOTIATOR", "NEGOTIATOR_CHECK", "HAD_POST_STOP", "NEGOTIATOR_USER"]
+)
 def test_a_member_that_has_run_waits_for_a_mount(loaded: Load, tmp_path: Path, name: str) -> None:
+    """And for its directory service."""
+
     def is_passing(*more: str) -> bool:
         with pytest.raises(ConfigError) as error:
             loaded(f"HAD_STATE_DIR={tmp_path}", f"{name}=/not/mounted", *more)
