@@ -279,6 +279,13 @@ def test_two_schedulers_by_clocks_that_were_corrected() -> None:
     assert What.TWO_SCHEDULERS not in {one.what for one in find(doubted, present(300), LIMITS)}
 
 
+def test_a_term_from_before_the_history_is_not_called_0() -> None:
+    events = [at(150, "cm2", Kind.RUNS, 65), at(170, "cm1", Kind.LEFT, 0, cause="unfit")]
+    found = find(events, present(300, "cm2"), LIMITS)
+    (text,) = [one.text for one in found if one.what is What.TWO_SCHEDULERS]
+    assert text.endswith("on cm1 (term unknown) and cm2 (term 65)")
+
+
 def test_a_handover_that_ends_elsewhere() -> None:
     """cm2 was named, cm3 took over; or the leader lost its place before."""
     named = at(100, "cm1", Kind.NAMED, other="cm2")

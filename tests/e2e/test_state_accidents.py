@@ -8,6 +8,7 @@ import pytest
 
 from tests.e2e.administrator import all_ok, command_in, forget_alarms, not_ok, typed
 from tests.e2e.faults import proves
+from tests.e2e.host import Host
 from tests.e2e.lab import STARTS, until
 from tests.e2e.replicas import Replicas
 
@@ -74,6 +75,39 @@ def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
     assert pool.lab.moved(before, pool.lab.pool.bound).member == standby.name
     pool.lost_at_most(0, known)
     pool.have_scripts(SCRIPTS, standby, other)
+    pool.lab.never_two()
+
+
+def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Replicas, Host]:
+    """A hook of the next leader damages its copy after the last check. Gives the old leader."""
+    hook, armed = home / "hook", home / "armed"
+    hook.write_text(f'[ -e {armed} ] || exit 0\ncd "$1"; rm {armed}; {accident}\n')
+    pool = keyed("majority", HAD_PRE_START=f"/bin/sh {hook} $(STATE_FILE)")
+    leader = pool.running(scripts=SCRIPTS)
+    armed.touch()
+    typed(leader, "handover", "--reason", "trial")
+    until(lambda: not armed.exists(), STARTS, leader.tail)
+    return pool, leader
+
+
+def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) -> None:
+    """The copy is repaired first."""
+    pool, _ = handed_over_with(keyed, tmp_path, "cd ..; mv state elsewhere")
+    pool.grown()
+    pool.have_scripts(SCRIPTS)
+    pool.lost_nothing()
+
+
+@proves("state_emptied", mode="majority")
+@pytest.mark.parametrize("accident", ["truncate -s 0 scripts/*", "mv scripts .."])
+def test_just_before_the_start(keyed: Replicated, tmp_path: Path, accident: str) -> None:
+    pool, leader = handed_over_with(keyed, tmp_path, accident)
+    alarm = not_ok(leader, leader.name, "state restore")
+    pool.stop_hads()
+    typed(leader, *command_in(alarm, "state restore"))
+    pool.lab.start()
+    pool.current()
+    pool.have_scripts(SCRIPTS)
     pool.lab.never_two()
 
 

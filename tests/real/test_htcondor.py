@@ -17,6 +17,7 @@ from tests.real.manual import DEPLOY, all_ok
 
 FACTORS = itertools.count(2001)
 LEASE = 3
+LATE = 8  # Seconds without a match: a cycle has matched nothing. The negotiator's log is shown.
 STALL = 15  # Seconds without a match. A wait for a dead collector takes 20 or more.
 
 
@@ -58,6 +59,8 @@ def story(
         assert elsewhere[0] - began <= replaced_within
     gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.matches[first:]))
     print(f"{name}: at most {gap:.1f} s between matches")
+    if gap > LATE:
+        print(pool.negotiators.leader().sh("tail -n 200 /var/log/condor/NegotiatorLog"))
     assert gap <= longest_gap
     assert pool.factor() == factor
     pool.negotiators.never_two()
@@ -114,7 +117,8 @@ def test_handover(pool: Pool) -> None:
 def test_the_leader_loses_power(pool: Pool) -> None:
     with story(pool, "power off", replaced_within=LEASE + 2) as leader:
         leader.power_off()
-        pool.next_match(besides=leader, seconds=120)
+        successor = pool.next_match(besides=leader, seconds=120)
+    assert "3 of 4 machines answered" in successor.sh("hadelect check pool --within 30", code=None)
     heal(pool)
 
 
@@ -163,6 +167,25 @@ def test_the_negotiator_hangs(pool: Pool) -> None:
         leader.sh("pkill -STOP condor_negotiat")
         leader.wait_for("hadelect status | grep 'probe of NEGOTIATOR failed'")
         assert pool.next_match(seconds=150) is leader
+    heal(pool)
+
+
+def test_the_leaders_collector_hangs(pool: Pool) -> None:
+    with story(pool, "hung collector of the leader", longest_gap=150) as leader:
+        leader.sh("pkill -STOP condor_collect")
+        pool.next_match(besides=leader, seconds=150)
+        leader.sh("pkill -CONT condor_collect")
+    heal(pool)
+
+
+def test_a_standbys_collector_hangs(pool: Pool) -> None:
+    """The negotiator stays, and `check pool` blames no other machine."""
+    with story(pool, "hung collector of a standby") as leader:
+        standby, pids = pool.negotiators.standbys()[0], leader.pids_of("condor_negotiator")
+        standby.sh("pkill -STOP condor_collect")
+        assert "4 of 4 machines answered" in leader.sh("hadelect check pool --within 30", code=None)
+    standby.sh("pkill -CONT condor_collect")
+    assert leader.pids_of("condor_negotiator")[0] == pids[0]
     heal(pool)
 
 

@@ -109,6 +109,16 @@ def test_a_handover_loses_nothing(cluster: Cluster) -> None:
     assert not stream.errors
 
 
+@pytest.mark.parametrize("command", ["hadelect restart", "systemctl restart hadelect-had"])
+def test_no_other_planned_stop_fails_an_sbatch(cluster: Cluster, command: str) -> None:
+    with story(cluster, f"three times {command}", may_lose_seconds=0) as (_, stream):
+        for _ in range(3):
+            cluster.controllers.leader().sh(command)
+            stream.grown()
+            all_ok(cluster.heads[0])
+    assert not stream.errors
+
+
 def test_slurmctld_crashes(cluster: Cluster) -> None:
     """It starts again where it was, and the journal has the cause as a warning."""
     with story(cluster, "crash", may_lose_seconds=SAVE_SECONDS) as (leader, _):
