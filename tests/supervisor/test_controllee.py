@@ -149,20 +149,23 @@ def test_host_pid(had: Had) -> None:
     assert had.living() == [running["pid"]]
 
 
-def test_daemonised(had: Had) -> None:
+@pytest.mark.parametrize(("kind", "living"), [("daemonises", 1), ("daemonises-with-a-helper", 2)])
+def test_daemonised(had: Had, kind: str, living: int) -> None:
     """A first process that exits 0 and leaves another has become a daemon: the tree goes on, under
-    the other's pid.
+    the other's pid. That one's crash ends the tree, a helper too.
     """
-    had.ready("daemonises")
-    had.order("start", term=1, for_ms=30_000)
-    first = had.expect("ControlleeChanged", state="running")
-    second = had.expect("ControlleeChanged", state="running")
-    assert first["pid"] != second["pid"]
-    assert had.living() == [second["pid"]]
-    had.kill(second["pid"])
+    had.ready(kind)
+    had.order("start", term=1, for_ms=FAR_MS)
+    first = had.expect("ControlleeChanged", state="running")["pid"]
+    daemon = had.expect("ControlleeChanged", state="running")["pid"]
+    until(lambda: len(had.living()) == living)
+    assert first != daemon
+    assert daemon in had.living()
+    had.kill(daemon)
     ended = had.expect("ControlleeChanged", state="stopped")
     assert "signal 9" in ended["because"]
     assert not ended["asked"]
+    assert not had.living()
 
 
 def test_a_daemon_that_replaces_itself(had: Had) -> None:
@@ -190,17 +193,6 @@ def test_a_daemon_that_replaces_itself(had: Had) -> None:
     ended = had.expect("ControlleeChanged", state="stopped")
     assert "signal 9" in ended["because"]  # Not the exit code of its helper.
     assert not ended["asked"]
-    assert not had.living()
-
-
-def test_a_daemon_crashes_and_its_helper_stays(had: Had) -> None:
-    had.ready("daemonises-with-a-helper")
-    had.order("start", term=1, for_ms=FAR_MS)
-    had.expect("ControlleeChanged", state="running")
-    daemon = had.expect("ControlleeChanged", state="running")["pid"]
-    until(lambda: len(had.living()) == 2)
-    had.kill(daemon)
-    assert "signal 9" in had.expect("ControlleeChanged", state="stopped")["because"]
     assert not had.living()
 
 
