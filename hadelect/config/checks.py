@@ -305,10 +305,11 @@ def _writable(settings: Settings, name: str, directory: Path) -> None:
         trial.mkdir(mode=0o700)
         trial.rmdir()
     except OSError as error:
+        first = "run as its owner" if isinstance(error, PermissionError) else "check that disk"
         settings.error(
             name,
             f"{nearest} cannot be written by uid {os.geteuid()} ({error.strerror})",
-            f"run as its owner, or set {name} to a directory that can be written",
+            f"{first}, or set {name} to a directory that can be written",
         )
 
 

@@ -352,7 +352,7 @@ def test_state_directory_must_be_writable(loaded: Load, tmp_path: Path) -> None:
     for path in (tmp_path / "file", tmp_path / "file" / "state"):
         with pytest.raises(ConfigError, match="is not a directory"):
             loaded(f"HAD_STATE_DIR={path}")
-    with pytest.raises(ConfigError, match="/proc cannot be written by uid"):
+    with pytest.raises(ConfigError, match=r"/proc cannot be written by uid.*check that disk"):
         loaded("HAD_STATE_DIR=/proc/hadelect")
 
 
