@@ -250,21 +250,22 @@ async def run_tool(*command: str) -> tuple[str, str]:
 
 async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
     """All that any collector knows: one that has just started knows few. Raises ToolError."""
-    found: dict[str, Machine] = {}
     errors: list[str] = []
 
-    async def ask(*pool: str) -> None:
+    async def ask(*pool: str) -> list[Machine]:
         try:
             async with asyncio.timeout_at(end):
                 words = (*pool, "-master", "-af", "Name", "MyAddress")
                 listed, _ = await run_tool("condor_status", *words)
         except (ToolError, TimeoutError) as error:
             errors.append(str(error) or "no answer in time")
-        else:
-            found.update({one.name: replace(one, pool=pool) for one in parse_machines(listed)})
+            return []
+        return [replace(one, pool=pool) for one in parse_machines(listed)]
 
-    # Without -pool it asks one of COLLECTOR_HOST, which need not be a member.
-    await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
+    # Without -pool it asks any of COLLECTOR_HOST, which need not be a member. The next question may
+    # go to one that hangs: so a named collector, later in this list, takes its place.
+    lists = await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
+    found = {one.name: one for listed in lists for one in listed}
     if errors and not found:
         raise ToolError(errors[0])
     return list(found.values())

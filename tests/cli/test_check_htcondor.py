@@ -159,6 +159,18 @@ def test_the_whole_check(pool: Pool, hadelect: Terminal, condor: Path) -> None:
     assert (answer.code, "warning: condor_status: Failed to connect" in answer.out) == (1, True)
 
 
+def test_machines_are_asked_through_a_collector_that_has_answered(
+    pool: Pool, hadelect: Terminal, condor: Path
+) -> None:
+    """Without -pool, HTCondor picks one by chance each time: the next one may hang."""
+    for place, name in enumerate(pool.names):
+        pool.remote(place, healthy(pool.names, name))
+    named, unnamed = ': > "$0.named"', 'until [ -e "$0.named" ]; do :; done; sleep 0.3'
+    script = f'if [ "$1" = -pool ]; then {named}; else {unnamed}; fi; cat {condor}/machines'
+    (condor / "condor_status").write_text(f"#!/bin/sh\n{script}\n")
+    assert "1 of 2 machines answered" in hadelect("check pool", "--within", "60").out
+
+
 def test_a_machine_that_hangs(pool: Pool, hadelect: Terminal, condor: Path) -> None:
     """It is not waited for longer than asked; if it is a central manager, that is a warning."""
     for place, name in enumerate(pool.names):

@@ -183,8 +183,9 @@ def test_a_standbys_collector_hangs(pool: Pool) -> None:
     with story(pool, "hung collector of a standby") as leader:
         standby, pids = pool.negotiators.standbys()[0], leader.pids_of("condor_negotiator")
         standby.sh("pkill -STOP condor_collect")
-        assert "4 of 4 machines answered" in leader.sh("hadelect check pool --within 30", code=None)
+        printed = leader.sh("hadelect check pool --within 30", code=None)
     standby.sh("pkill -CONT condor_collect")
+    assert "4 of 4 machines answered" in printed
     assert leader.pids_of("condor_negotiator")[0] == pids[0]
     heal(pool)
 
