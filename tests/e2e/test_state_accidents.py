@@ -90,6 +90,7 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
     return pool, leader
 
 
+@proves("standby_damaged", mode="majority")
 def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) -> None:
     """The copy is repaired first."""
     pool, _ = handed_over_with(keyed, tmp_path, "cd ..; mv state elsewhere")
