@@ -27,9 +27,10 @@ from typing import Any, NoReturn
 
 from hadelect import __version__
 from hadelect.config.errors import ConfigError, printable
-from hadelect.config.load import load, load_again
+from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
 from hadelect.core.text import promise_in_words
+from hadelect.runtime import refused_start
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
@@ -51,20 +52,28 @@ ONE_SIGNAL_SECONDS = 1.0  # The process group and the supervisor may both send u
 def main(argv: list[str]) -> NoReturn:
     try:
         arguments = parse(argv)
-        config = load(
-            arguments.config, arguments.sets, port=arguments.port, member=arguments.member
-        )
-        fd = supervisor_fd()
-        prepared = prepare(config)
+        prepared, fd = get_ready(arguments)
     except UsageError as error:
         refuse([str(error)])
-    except ConfigError as error:
-        refuse(error.lines, PASSING if error.passing else CONFIGURATION)
     child_process.raise_fd_limit()
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
-    loop.run_until_complete(Process(prepared, fd, lambda: read_again(arguments, config.me)).live())
+    me = prepared.config.me
+    loop.run_until_complete(Process(prepared, fd, lambda: read_again(arguments, me)).live())
     os._exit(BUG)  # Not reached: live() ends the process.
+
+
+def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
+    """With the supervisor's socket. Raises UsageError; a mistake ends this process."""
+    path, sets = arguments.config, arguments.sets
+    try:
+        config = load(path, sets, port=arguments.port, member=arguments.member)
+        fd = supervisor_fd()
+        return prepare(config), fd
+    except ConfigError as error:
+        with contextlib.suppress(ConfigError):
+            refused_start.note(load_in_spite_of_errors(path, sets).state_dir, error.problems)
+        refuse(error.lines, PASSING if error.passing else CONFIGURATION)
 
 
 def read_again(arguments: Arguments, running: Address) -> Config:
@@ -114,6 +123,7 @@ class Process:
             supervisor.configure(self._prepared.config)
         except (PortError, ValueError) as error:
             self._refused(str(error))
+        refused_start.forget(self._prepared.config.state_dir)
         self._listen_to_signals()
         self._say_start(member)
         member.boot(supervisor)
@@ -188,6 +198,7 @@ class Process:
     def _refused(self, because: str) -> NoReturn:
         if self._prepared.config.log.path is not None:  # Otherwise stderr would show it twice.
             self._last_words("; ".join(because.splitlines()))
+        refused_start.note(self._prepared.config.state_dir, because.splitlines())
         refuse(because.splitlines())
 
     def _hang_up(self) -> None:

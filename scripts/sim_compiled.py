@@ -20,7 +20,7 @@ BUILD = ROOT / "build" / "sim"
 OPTIMISATION = os.environ.get("MYPYC_OPT_LEVEL", "1")
 CFLAGS = "-fwrapv -DNDEBUG"  # In place of Python's: with -Wall, gcc 12 takes ten minutes longer.
 # The second one: in the copy, `replace` and `asdict` are given values that are no dataclasses.
-MYPY_OPTIONS = ("--config-file=", "--disable-error-code=type-var")
+MYPY_OPTIONS = ("--config-file=", "--disable-error-code=type-var", "--follow-imports=silent")
 
 LIST_FILES = """
 import sys, tests.simulator.__main__
@@ -33,9 +33,9 @@ from tests.simulator.world import REPLICATING
 for seed in range(24):
     print(seed, bad_day(seed).digest(), bad_day(seed, kind="brief").digest())
 for seed in range(24, 30):
-    print(seed, bad_day(seed, REPLICATING).digest())
+    print(seed, bad_day(seed, REPLICATING).digest(), bad_day(seed, kind="operator").digest())
 """
-INTERPRETED = ("__init__.py", "__main__.py", "build.py", "frozen.py")
+INTERPRETED = ("__init__.py", "__main__.py", "frozen.py")
 # For the few calls that name no fields; appended to core/frozen.py.
 BY_NAME = """
 if not TYPE_CHECKING:
@@ -130,12 +130,18 @@ def {name}(self) -> {returns}:
 """
 
 
+def is_compiled(file: Path) -> bool:
+    """Not what the simulated operator needs of the runtime, to read `status`."""
+    is_hot = file.is_relative_to("hadelect/core") or file.is_relative_to("tests")
+    return is_hot and file.name not in INTERPRETED
+
+
 def sources() -> dict[Path, str]:
     """The files of the copy."""
     files = [Path(line).relative_to(ROOT) for line in output_of(LIST_FILES, ROOT).splitlines()]
     texts = {file: (ROOT / file).read_text() for file in files}
     calls = Calls()
-    trees = {it: calls.visit(ast.parse(texts[it])) for it in files if it.name not in INTERPRETED}
+    trees = {it: calls.visit(ast.parse(texts[it])) for it in files if is_compiled(it)}
     for file, tree in trees.items():
         known: dict[str, Fields] = {}
         for node in tree.body:
@@ -160,7 +166,7 @@ def build(texts: dict[Path, str]) -> None:
         (BUILD / file).parent.mkdir(parents=True, exist_ok=True)
         (BUILD / file).write_text(text)
     print(f"compiling in {BUILD}; this takes some minutes", flush=True)
-    compiled = [file for file in texts if file.name not in INTERPRETED]
+    compiled = [file for file in texts if is_compiled(file)]
     settings = {"MYPYC_OPT_LEVEL": OPTIMISATION, "MYPYC_DEBUG_LEVEL": "0", "CFLAGS": CFLAGS}
     command = [sys.executable, "-m", "mypyc", *MYPY_OPTIONS, *compiled]
     if subprocess.run(command, cwd=BUILD, env=os.environ | settings, check=False).returncode:

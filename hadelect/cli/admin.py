@@ -1,18 +1,18 @@
 """Commands that change the pool: `hadelect handover`, `drain`, `undrain`, `retry`, `restart`,
-`pause`, `resume`, `disable`, `enable`, `reload`.
+`reload`; and what all such commands share.
 
 Each is sent to the local member, which passes it on to the leader or to the member that it is for.
 """
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import json
 import os
 import pwd
-import re
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -29,14 +29,13 @@ from hadelect.cli.client import (
     warn_of_hold,
 )
 from hadelect.cli.options import (
-    UNITS,
     Command,
     ConfigSource,
     config_options,
     format_option,
     reason_option,
 )
-from hadelect.cli.output import Exit, print_line
+from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_control_socket
@@ -45,7 +44,6 @@ from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
     HandoverRequest,
-    HoldRequest,
     MemberStatus,
     ReloadReply,
     ReloadRequest,
@@ -60,6 +58,9 @@ STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a m
 GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its controllee may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
+GOES_ON = "the pool may still carry it out; see `hadelect status`"
+
+dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
 
 
 # --- What all of them share, and `hadelect member` and `state` ---
@@ -87,7 +88,29 @@ def with_exit_codes(command: Command) -> Command:
 async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
     """Give the local member an order: a DrainRequest, say. Raises Failure."""
     request.operator = operator()
-    reply: CommandReply = await send_here(pool.control_socket, request, seconds + GRACE_SECONDS)
+    is_dry = getattr(request, "dry_run", False)
+    with if_interrupted("nothing was done" if is_dry else GOES_ON):
+        reply: CommandReply = await send_here(pool.control_socket, request, seconds + GRACE_SECONDS)
+    return reply
+
+
+@contextlib.contextmanager
+def if_interrupted(text: str) -> Iterator[None]:
+    """Ctrl-C within this block ends the command with a line that says what goes on. Of two such
+    blocks the outer one speaks: it knows more.
+    """
+    try:
+        yield
+    except (asyncio.CancelledError, Failure) as error:
+        if isinstance(error, Failure) and error.exit_code != Exit.INTERRUPTED:
+            raise
+        raise Failure(f"interrupted: {text}", Exit.INTERRUPTED) from None
+
+
+def after_move(reply: CommandReply, to: str) -> CommandReply:
+    """The answer to a second step. If that has failed, the command is half done, not refused."""
+    if not reply.ok:
+        reply.text, reply.late = f"the scheduler has moved to {to}, but {reply.text}", True
     return reply
 
 
@@ -140,7 +163,7 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
 
 @click.command()
 @click.option("--to", metavar="MEMBER", default="", help="Whom to.  [default: the next fit one]")
-@click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
+@dry_run_option
 @wait_option(30.0)
 @reason_option()
 @click.option(
@@ -169,7 +192,8 @@ async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
     reply = await send(pool, request, request.wait_seconds)
     if request.dry_run or not reply.ok:
         return reply
-    return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
+    with if_interrupted("the scheduler moves all the same; see `hadelect status`"):
+        return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
 
 
 async def _wait_until_moved(
@@ -292,100 +316,9 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
     member = await entry_of(pool, member)
     request = RestartRequest(member=member, reason=reason, wait_seconds=wait)
     reply = await send(pool, request, wait)
-    now = _leader(await ask(pool)) if reply.ok else None
-    return await _stays_up(pool, now, reply) if now else reply
-
-
-# --- hadelect pause, resume, disable, enable: one member keeps the scheduler for a while ---
-#
-# A pause is for work on the scheduler, its configuration or the network: nothing is started,
-# stopped or moved. `disable` is HTCondor's DisableHAD: one member runs the scheduler, even after a
-# reboot.
-
-
-class Length(click.ParamType[int]):
-    """`2h` in seconds."""
-
-    name = "LENGTH"
-
-    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        found = re.fullmatch(r"(\d+)([smhdw])", value.strip().lower())
-        if not found or not 0 < int(found[1]) * UNITS[found[2]] <= UNITS["w"] * 52:
-            self.fail(f"{value!r} is no length; write 90s, 30m, 2h or 1d", param, ctx)
-        return int(found[1]) * UNITS[found[2]]
-
-
-@click.command()
-@click.option("--for", "seconds", type=Length(), help="It ends then by itself: 2h, 30m.")
-@reason_option(required=True)
-@order
-async def pause(source: ConfigSource, seconds: int | None, reason: str) -> CommandReply:
-    """Leave the scheduler alone: it is not restarted, probed or moved until `hadelect resume`.
-
-    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD
-    restarts. The pause begins only when all members and witnesses have it; a missing one is named.
-
-    If the leader's machine dies, nobody takes over until `hadelect resume --lost MEMBER`; with
-    --for, the others also end the pause by themselves after 1.2 times its length.
-    """
-    request = HoldRequest(begin=True, untouched=True, seconds=seconds or 0, reason=reason)
-    return await _hold(pool_to_change(source), request)
-
-
-@click.command()
-@click.option("--on", metavar="MEMBER", default="", help="Which one.  [default: the leader]")
-@reason_option(required=True)
-@order
-async def disable(source: ConfigSource, on: str, reason: str) -> CommandReply:
-    """Run the scheduler on one member, without high availability, until `hadelect enable`.
-
-    That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
-    This begins only when all members and witnesses have it; a missing one is named.
-    """
-    pool = pool_to_change(source)
-    to = await entry_of(pool, on)
-    if to and to not in {row.member for row in leaders(merge_answers(await ask(pool)))}:
-        request = HandoverRequest(to=to, reason=reason, wait_seconds=ORDER_SECONDS)
-        moved = await move(pool, request)
-        if not moved.ok:
-            return moved
-    return await _hold(pool, HoldRequest(begin=True, reason=reason))
-
-
-def _lost_option(command: Command) -> Command:
-    text = "It has the scheduler, and is dead."
-    return click.option("--lost", metavar="MEMBER", default="", help=text)(command)
-
-
-@click.command()
-@_lost_option
-@reason_option()
-@order
-async def resume(source: ConfigSource, lost: str, reason: str) -> CommandReply:
-    """End a pause: a scheduler that was stopped starts again, and others may take over.
-
-    If the machine that keeps it is dead, type on another one: hadelect resume --lost MEMBER. Make
-    sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
-    without that, after 1.2 times its length.
-    """
-    pool = pool_to_change(source)
-    return await _hold(pool, HoldRequest(lost=await entry_of(pool, lost), reason=reason))
-
-
-@click.command()
-@_lost_option
-@reason_option()
-@order
-async def enable(source: ConfigSource, lost: str, reason: str) -> CommandReply:
-    """High availability again: the scheduler goes on where it runs, and others may take over."""
-    pool = pool_to_change(source)
-    return await _hold(pool, HoldRequest(lost=await entry_of(pool, lost), reason=reason))
-
-
-async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    reply = await send(pool, request)
-    reply.paused = ""  # The answer says it.
-    return reply
+    with if_interrupted("the scheduler was restarted; see `hadelect status`"):
+        now = _leader(await ask(pool)) if reply.ok else None
+        return await _stays_up(pool, now, reply) if now else reply
 
 
 # --- hadelect reload ---

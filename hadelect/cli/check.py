@@ -16,11 +16,11 @@ import click
 from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format_option
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.config import checks, commands
-from hadelect.config.checks import place_warnings
 from hadelect.config.errors import ConfigError, in_full, printable
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_member
+from hadelect.config.shared_place import place_advice, place_warnings
 from hadelect.config.state_faults import state_faults
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
@@ -221,7 +221,7 @@ def report_of_error(error: ConfigError) -> ConfigReport:
 
 def advice(config: Config) -> tuple[str, ...]:
     """What is allowed but could be better; it does not change the exit code."""
-    found = []
+    found = list(place_advice(config))
     voters = len(config.voters)
     if config.arbitration == "none" and voters == 2:
         found.append(

@@ -27,9 +27,10 @@ from hadelect.cli.targets import check_socket, meant, on_this_machine, require_m
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
-from hadelect.core.text import stranger
+from hadelect.core.text import not_known, stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.runtime import refused_start
 from hadelect.runtime.admin.health import LEADER, NOBODY_FIT, UNREACHABLE, hold_warning, still_unfit
 from hadelect.runtime.threads import in_a_daemon_thread
 
@@ -307,7 +308,11 @@ def _warnings(
         + ("; the others reach it, this is what they say of it" if one.member in reached else "")
         for one in answers.missing
     ]
-    return dict.fromkeys([*map(stranger, strangers), *warnings, *missing])
+    refusals = refused_start.problems(answers.pool.state_dir)
+    here = [f"HAD on this machine has refused to start: {text}" for text in refusals]
+    if here or not answers.replies:
+        here.append("to start HAD on a member: `systemctl start hadelect-had`")
+    return dict.fromkeys([*here, *map(stranger, strangers), *warnings, *missing])
 
 
 # --- Follow the status ---
@@ -396,15 +401,9 @@ async def channel_here(socket: Path, who: str) -> AsyncIterator[grpc.aio.Channel
     except grpc.aio.AioRpcError as error:
         text, code = f"{who} refused: {reason_of(error)}", Exit.REFUSED
         if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            text = (
-                "no answer in time; it may still be under way: see `hadelect status` before you try"
-                " again"
-            )
+            text = not_known("no answer in time, and it may still be under way")
         elif error.code() is grpc.StatusCode.UNAVAILABLE:
-            text, code = (
-                f"{who} went away ({reason_of(error)}); see `hadelect status`",
-                Exit.NO_ANSWER,
-            )
+            text, code = not_known(f"{who} went away ({reason_of(error)})"), Exit.NO_ANSWER
         raise Failure(text, code) from error
 
 

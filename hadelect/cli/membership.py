@@ -17,11 +17,22 @@ from typing import Any, NoReturn
 import click
 
 from hadelect import __version__
-from hadelect.cli.admin import ORDER_SECONDS, move, print_reply, send, with_exit_codes
+from hadelect.cli.admin import (
+    ORDER_SECONDS,
+    RETRY_SECONDS,
+    after_move,
+    dry_run_option,
+    if_interrupted,
+    move,
+    print_reply,
+    send,
+    with_exit_codes,
+)
 from hadelect.cli.client import (
     NoAnswer,
     ask_all,
     ask_member,
+    boottime,
     credentials_of,
     send_here,
     warn_of_hold,
@@ -55,6 +66,7 @@ from hadelect.runtime.admin.status import file_difference
 
 STATUS_SECONDS = 10.0
 NEWCOMER_SECONDS = 3.0  # For the status of a machine that is to be added.
+START_SECONDS = 6.0  # It may be starting.
 FIRST_RELEASE = "0.1.0"  # It cannot take an agreed list.
 
 Replies = dict[str, StatusReply]  # By the member that answered.
@@ -166,9 +178,6 @@ def _voters(proposal: PoolProposal) -> list[str]:
 
 
 # --- Change ---
-
-
-dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
 
 
 def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
@@ -298,22 +307,31 @@ async def _change(
 ) -> tuple[CommandReply, "Result"]:
     """Look at the new machines, then ask the leader. Raises Failure."""
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
-    newcomers = await _ask_newcomers(pool, names)
-    for name, answer in newcomers.items():
-        if refusal := _newcomer_refusal(name, answer, status, request):
-            refused = CommandReply(ok=False, text=refusal, leader=status.leader)
-            return refused, Result(dry_run=request.dry_run)
-    early = await _hand_over_first(pool, status, request)
-    if early is not None and not early.ok:
-        return early, Result(dry_run=request.dry_run)
-    reply = early or await _send_change(pool, request)
-    # Without --force the leader has heard each of them, or would have to.
-    running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
-    alive = _reachable(status) + (running if request.force else names)
+    newcomers = await _ask_newcomers(pool, names, waits=not request.force)
+    # One that this user may not ask counts as there, unless the operator expects otherwise.
+    answer = [n for n in names if isinstance(newcomers.get(n), StatusReply)]
+    alive = _reachable(status) + (answer if request.force else names)
+    refusals = [_newcomer_refusal(name, said, status, request) for name, said in newcomers.items()]
+    if refusal := next(filter(None, refusals), "") or _no_majority(status, new, alive):
+        refused = CommandReply(ok=False, text=refusal, leader=status.leader)
+        return refused, Result(dry_run=request.dry_run)
+    if status.leader and status.leader not in request.members:
+        reply = await _change_without_leader(pool, status, request, alive)
+    else:
+        reply = await _send_change(pool, request)
     return reply, await _result(pool, status, new, request, reply, alive)
 
 
-async def _ask_newcomers(pool: PoolView, names: list[str]) -> dict[str, StatusReply | NoAnswer]:
+def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
+    silent = [name for name in _voters(new) if name not in alive]
+    if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
+        return ""
+    return f"the new list would have no majority: {' '.join(silent)} does not answer"
+
+
+async def _ask_newcomers(
+    pool: PoolView, names: list[str], *, waits: bool
+) -> dict[str, StatusReply | NoAnswer]:
     """The status by each machine that is to be added; nothing if this user may not ask them."""
     if not names:
         return {}
@@ -322,10 +340,17 @@ async def _ask_newcomers(pool: PoolView, names: list[str]) -> dict[str, StatusRe
     except Failure as failure:
         print_line(f"hadelect: not checked: {' '.join(names)}: {failure.message}", err=True)
         return {}
-    calls = (
-        ask_member(_address(name), credentials, StatusRequest(), NEWCOMER_SECONDS) for name in names
-    )
-    return dict(zip(names, await asyncio.gather(*calls), strict=True))
+    until = boottime() + START_SECONDS
+
+    async def ask(name: str) -> StatusReply | NoAnswer:
+        while True:
+            asked = ask_member(_address(name), credentials, StatusRequest(), NEWCOMER_SECONDS)
+            answer: StatusReply | NoAnswer = await asked
+            if not (isinstance(answer, NoAnswer) and waits and boottime() < until):
+                return answer
+            await asyncio.sleep(RETRY_SECONDS)
+
+    return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
 
 
 def _newcomer_refusal(
@@ -333,7 +358,7 @@ def _newcomer_refusal(
 ) -> str:
     """Why this machine cannot be added; "" = no reason is known."""
     if isinstance(answer, NoAnswer):
-        if request.force or not request.dry_run:  # The leader waits for one that is starting.
+        if request.force:
             return ""
         return f"no answer from {name} ({answer.why}); has `hadelect had` been started there?"
     own = next((row for row in answer.members if row.member == name), MemberStatus())
@@ -358,31 +383,26 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
     try:
         return await send(pool, request)
     except Failure as failure:
-        if request.dry_run:
+        if request.dry_run or failure.exit_code == Exit.INTERRUPTED:
             raise
-        text = (
-            f"{failure.message}\nnot known whether the list has changed: ask `hadelect member list`"
-        )
+        text = f"{failure.message}\n`hadelect member list` shows whether the list has changed"
         raise Failure(text, Exit(failure.exit_code)) from failure
 
 
-async def _hand_over_first(
-    pool: PoolView, status: StatusReply, request: ChangeMembersRequest
-) -> CommandReply | None:
-    """A leader that is to leave the pool hands over first, if nothing else is in the way.
-
-    None = the change may be sent now; else the answer to the command.
-    """
+async def _change_without_leader(
+    pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
+) -> CommandReply:
+    """A leader that is to leave the pool hands over first, if nothing else is in the way."""
     leader = status.leader
-    if not leader or leader in request.members:
-        return None
-    successor = _successor(status, request)
+    successor = _successor(status, request, alive)
     if not successor:
         text = f"{leader} leads, and no member that stays can take its place now"
         return CommandReply(ok=False, text=text)
     with_leader = ChangeMembersRequest()
     with_leader.CopyFrom(request)
     with_leader.members.append(leader)
+    if leader in with_leader.witnesses:
+        with_leader.witnesses.remove(leader)
     with_leader.dry_run = True
     possible = await send(pool, with_leader)
     if not possible.ok:
@@ -393,24 +413,26 @@ async def _hand_over_first(
         wait_seconds=ORDER_SECONDS,
         dry_run=request.dry_run,
     )
-    moved = await move(pool, handover)
+    with if_interrupted(f"the scheduler may move to {successor}, but the list stays as it is"):
+        moved = await move(pool, handover)
     if not moved.ok:
         moved.text += "; the list has not changed"
         return moved
     if request.dry_run:
         text = f"{leader} would hand over to {successor} first, then be removed"
         return CommandReply(ok=True, text=text)
-    return None
+    return after_move(await _send_change(pool, request), successor)
 
 
-def _successor(status: StatusReply, request: ChangeMembersRequest) -> str:
-    """The first one that may lead now and stays; "" = there is none."""
-    able = (
-        row.member
-        for row in status.members
-        if row.reachable and row.fit and not row.drained and not row.witness
-    )
-    return next((name for name in able if name in request.members), "")
+def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
+    """The first one that stays, may lead now, and hears enough others; "" = there is none."""
+    new = PoolProposal(members=request.members, witnesses=request.witnesses)
+    for row in status.members:
+        unheard = set(_reachable(status)) - {row.member, *row.hears} if row.hears else set()
+        is_able = row.reachable and row.fit and not row.drained and row.member in new.members
+        if is_able and not _no_majority(status, new, [n for n in alive if n not in unheard]):
+            return row.member
+    return ""
 
 
 def _new_entry(given: str, now: PoolProposal) -> str:
@@ -580,7 +602,13 @@ def force(
     request = ChangeMembersRequest(lost=names, dry_run=dry_run, reason=reason)
     reply = asyncio.run(_send_change(pool, request))
     new = functools.reduce(_with_instead, names, now)
-    _end(reply, asyncio.run(_result(pool, status, new, request, reply, _reachable(status))), form)
+    if not new.members:  # A machine that had been removed.
+        new.members.append(status.answered_by)
+    if reply.ok and not dry_run and len(_voters(new)) == 1 and status.arbitration == "majority":
+        warning = "correct HAD_LIST now, or HAD refuses to start after the next reboot"
+        print_line(f"hadelect: warning: {warning}", err=True)
+    alive = [status.answered_by, *_reachable(status)]
+    _end(reply, asyncio.run(_result(pool, status, new, request, reply, alive)), form)
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:

@@ -23,7 +23,7 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import operator, order
+from hadelect.cli.admin import GOES_ON, if_interrupted, operator, order
 from hadelect.cli.client import call, channel_here, warn_of_hold
 from hadelect.cli.options import ConfigSource, config_options, format_option, reason_option
 from hadelect.cli.output import Exit, Failure, age
@@ -183,7 +183,8 @@ async def _daemon_has_started(source: ConfigSource) -> None:
 async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:
     request.operator = operator()
     async with daemon_of(source) as daemon:
-        reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
+        with if_interrupted(GOES_ON):
+            reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
     return reply
 
 

@@ -7,13 +7,11 @@ import os
 import pwd
 import re
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config import commands, replication, values
 from hadelect.config.errors import Finding, Refused
 from hadelect.config.model import Address, Config, survives
-from hadelect.config.mounts import file_system_of
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import Kind
@@ -375,15 +373,6 @@ def encoding(settings: Settings) -> None:
             settings.warn(name, said, "type the blanks again")
 
 
-# --- Mode lock: where the lock is, and whether the other machines can see it there ---
-
-FSTAB = Path("/etc/fstab")
-# File systems that no other machine sees.
-LOCAL_FILE_SYSTEMS = frozenset(
-    ("bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs")
-)
-
-
 def lock(settings: Settings, config: Config) -> None:
     named = settings.is_set("HAD_LOCK_FILE")
     if config.arbitration != "lock":
@@ -397,45 +386,3 @@ def lock(settings: Settings, config: Config) -> None:
     if config.witnesses:
         said = "in mode lock a witness decides nothing"
         settings.warn("HAD_WITNESS_LIST", said, "remove it")
-
-
-def place_warnings(config: Config) -> Iterator[str]:
-    """What `check config` finds where the lock should be. A member does not look there when it
-    starts: the file server may hang.
-    """
-    path = config.lock_file
-    if config.arbitration != "lock" or path is None:
-        return
-    alone = all(is_loopback(entry.host) for entry in config.members)
-    if mount := unmounted(path):
-        yield f"HAD_LOCK_FILE = {path}: {mount} is not mounted; mount it"
-    elif not path.parent.is_dir():
-        yield f"HAD_LOCK_FILE = {path}: there is no directory {path.parent}; make it"
-    elif not alone and (kind := file_system_of(path.parent)) in LOCAL_FILE_SYSTEMS:
-        yield (
-            f"HAD_LOCK_FILE = {path}: this is a file system of this machine ({kind}), which the"
-            " others do not see; name a file that all members share"
-        )
-
-
-def unmounted(path: Path) -> str:
-    """The place in /etc/fstab where `path` belongs, if nothing is mounted there; "" = all is well.
-
-    Without this check a member would make a lock of its own, and lead beside the others.
-    """
-    path = path.resolve()
-    places = [
-        Path(words[1].replace("\\040", " "))
-        for words in map(str.split, _lines(FSTAB))
-        if len(words) > 2 and words[1].startswith("/")
-    ]
-    above = [place for place in places if place in path.parents]
-    nearest = max(above, key=lambda place: len(place.parts), default=None)
-    return str(nearest) if nearest is not None and not nearest.is_mount() else ""
-
-
-def _lines(file: Path) -> list[str]:
-    try:
-        return file.read_text(errors="replace").splitlines()
-    except OSError:
-        return []

@@ -180,7 +180,17 @@ def _view(settings: Settings) -> PoolView:
             settings.controllee.upper() == "NEGOTIATOR" and not commands.is_external(settings)
         ),
         http_address=settings.http("HAD_HTTP_ADDRESS"),
+        lock_file=settings.path("HAD_LOCK_FILE") if _uses_lock(settings) else None,
     )
+
+
+def _uses_lock(settings: Settings) -> bool:
+    return settings.word("HAD_ARBITRATION") == "lock"
+
+
+def _shared_state(settings: Settings) -> tuple[Path, ...]:
+    is_named = _uses_lock(settings) and settings.is_set("STATE_FILE")
+    return settings.paths("STATE_FILE") if is_named else ()
 
 
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
@@ -238,7 +248,7 @@ def _settings(
     environ = os.environ if environ is None else environ
     language = parser.read(path, sets, environ, builtins(host.name, host.addresses))
     settings = Settings(language)
-    if settings.word("HAD_ARBITRATION") == "lock":
+    if _uses_lock(settings):
         settings.prefer(_lock_variables(settings.macros, settings.controllee))
     return settings
 
@@ -328,6 +338,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         max_history=settings.size("MAX_HAD_HISTORY"),
         max_flight=_max_flight(settings),
         lock_file=settings.path("HAD_LOCK_FILE"),
+        shared_state=_shared_state(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         values=settings.in_force(),

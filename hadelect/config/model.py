@@ -137,6 +137,7 @@ class Config:
     max_history: int = 4_000_000  # Bytes; 0 = no limit.
     max_flight: int = 16_000_000  # Bytes of the flight recorder's files; 0 = off.
     lock_file: Path | None = None  # HAD_LOCK_FILE.
+    shared_state: tuple[Path, ...] = ()  # Mode lock: STATE_FILE, if somebody has set it.
     replication: ReplicationSpec | None = None  # None = no state is replicated to this member.
     max_lag: float = 300.0  # REPLICATION_MAX_LAG, by which a witness judges the others' copies.
     warnings: tuple[str, ...] = ()
@@ -184,6 +185,7 @@ class PoolView:
     replication: tuple[Address, ...] = ()  # REPLICATION_LIST; empty = nothing is replicated.
     runs_negotiator: bool = False  # Hadelect itself runs HTCondor's negotiator.
     http_address: tuple[str, int] | None = None  # HAD_HTTP_ADDRESS; None = off.
+    lock_file: Path | None = None  # HAD_LOCK_FILE, in mode lock.
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.leader import say_alive
 from hadelect.core.lease import release
 from hadelect.core.messages import Controllee, DeathProof, Resign
-from hadelect.core.queries import is_idle, unfit_because
+from hadelect.core.queries import is_idle, lacks_state, unfit_because
 from hadelect.core.resign import begin_resign, continue_resign, on_tree_dead
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Check, Draft, Gate, Phase, ResignState, State
@@ -262,7 +262,7 @@ def restart(rules: Rules, state: Draft) -> None:
     leading, due = state.leading, restart_due(state)
     if leading is None or due is None or state.now < due:
         return
-    if leading.deadline <= state.now:
+    if leading.deadline <= state.now or lacks_state(rules, state):
         state.restart_at = Millis(state.now + rules.heartbeat_ms)
         return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
@@ -372,6 +372,9 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
     state.fitness = replace(state.fitness, store=because, store_retry_at=retry_at)
     if state.candidacy and state.candidacy.phase is Phase.VOTE:
         give_up(rules, state, state.candidacy)
+    if (leading := state.leading) and leading.change and leading.change.command:
+        state.answer_unknown(leading.change.command, f"it goes on when this is repaired: {because}")
+        state.leading = replace(leading, change=replace(leading.change, command=0))
 
 
 def store_works(state: Draft, serial: int) -> None:

@@ -62,6 +62,7 @@ class Record:
     # other member does not stand until then.
     held_until: Millis = Millis(0)
     hold_expired: bool = False  # This member has waited that long: the hold binds it no more.
+    mode: str = ""  # The confirmed HAD_ARBITRATION, or NO_MODE (mode.py); "" = it knows of none.
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +155,7 @@ class Answer:
     id: int
     ok: bool
     text: str
+    unknown: bool = False  # Not ok, but not refused either: it has begun, and may go on.
 
 
 @dataclass(frozen=True, slots=True)

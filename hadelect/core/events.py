@@ -41,6 +41,7 @@ class PeerRefused:
     sender: Name
     because: str
     hello: Hello | None = None  # The peer's Hello, if that can be believed.
+    lacks_state: str = ""  # Of the lock: why the scheduler's state is not here either.
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,12 +199,15 @@ class HoldPool:
     """Operator: the leader keeps the scheduler, nobody else may lead. `hold` None: that is over.
 
     `lost`: the member that holds the pool is gone, and cannot end it itself.
+    `absent`: it begins without these members.
     """
 
     id: int
     hold: Hold | None
     because: str
     lost: Name | None = None
+    absent: tuple[Name, ...] = ()
+    dry_run: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from hadelect.core.queries import (
     lag_in_words,
     leader_lives,
     leads,
+    misfit_leaders,
     obstacles,
     own_turn,
     reached,
@@ -124,6 +125,7 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     leaders = [peer.name for peer in state.peers if leads(rules, peer, now)]
+    leaders += misfit_leaders(rules, state, now)
     if state.role is Role.LEADER:
         leaders.append(rules.me)
     if len(leaders) > 1:
@@ -251,9 +253,10 @@ def candidate_lines(rules: Rules, state: State, candidacy: Candidacy) -> Iterato
         case _:
             assert_never(candidacy.phase)
     needed = rules.majority if rules.counts_votes else len(reached(rules, state, state.now)) + 1
-    members = ", ".join(candidacy.grants) or "nobody"
-    make = hindrance if len(candidacy.grants) < needed else reason
-    yield make(Topic.GRANTS, count=len(candidacy.grants), needed=needed, members=members)
+    grants = [name for name in candidacy.grants if name in rules.electorates[0]]
+    make = hindrance if len(grants) < needed else reason
+    members = ", ".join(grants) or "nobody"
+    yield make(Topic.GRANTS, count=len(grants), needed=needed, members=members)
     for peer, refusal in candidacy.refusals:
         yield hindrance(Topic.REFUSAL, peer=peer, refusal=REFUSALS[refusal], code=refusal.value)
 

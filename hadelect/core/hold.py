@@ -4,7 +4,8 @@
 high availability.
 
 1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have it
-   on disk. A member that knows of it does not stand, and refuses candidates that do not know of it.
+   on disk, but for those that the operator calls lost; these must be too few to elect anybody. A
+   member that knows of it does not stand, and refuses candidates that do not know of it.
 2. Without a time limit, only the holder's vote counts. So the hold begins and ends like any change
    of the voters' list, and the holder leads whatever the network does, after a restart, too.
 3. With a time limit, the hold is one long lease. The holder needs no acks for that time, counted
@@ -12,60 +13,265 @@ high availability.
    After a reboot they wait anew, and the holder needs acks. Every election needs the usual votes.
 4. The holder never resigns because its scheduler fails. Paused, it does not restart it either.
 5. Only the holder ends its hold early. If its machine is gone for good, an operator vouches for it.
+6. The end of a hold has a higher number than the hold, and stays the newer value: a holder takes
+   every newer one, and writes none unless the usual voters answer.
+7. If nobody can be elected, the member that is to keep the scheduler begins a `disable` itself.
 """
 
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
-from hadelect.core.pool_config import change_under_way, id_of, impose, upgrades_first
-from hadelect.core.queries import is_idle, leader_lives, next_own_term, reached, reaches
-from hadelect.core.state import ConfigChange, Draft, State
-from hadelect.core.text import end_of, held
+from hadelect.core.messages import HoldsConfig, PeerState
+from hadelect.core.pool_config import (
+    change_under_way,
+    id_of,
+    impose,
+    too_few_confirm,
+    upgrades_first,
+    with_config,
+)
+from hadelect.core.queries import (
+    is_idle,
+    leader_lives,
+    may_still_run_ms,
+    next_own_term,
+    obstacle,
+    reached,
+    reaches,
+)
+from hadelect.core.state import ConfigChange, Draft, LeaderlessHold, State
+from hadelect.core.text import end_of, force_without, held, stranger
 from hadelect.core.vocabulary import (
-    LONGEST_LEASE_MS,
+    LOCK,
+    ControlleeState,
     Hold,
+    Name,
     PoolConfig,
     PoolSettings,
+    Role,
     Rules,
-    promise_length,
 )
+
+NOT_HELD = "the pool is neither paused nor disabled"
 
 
 def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
     """The answer comes when all that count have it on disk, or cannot be reached."""
-    if asked.lost is not None:
-        end_for_the_lost(rules, state, asked)
-        return
-    refusal = refusal_to_hold(rules, state, asked.hold)
-    leading, config = state.leading, state.record.config
-    if refusal or leading is None or config is None:
+    config, leading, hold = state.record.config, state.leading, asked.hold
+    refusal = refusal_to_hold(rules, state, asked)
+    if refusal or config is None:
         state.answer(asked.id, refusal, ok=False)
-        return
-    settings = replace(config.now, hold=asked.hold and replace(asked.hold, asked_at=state.now))
-    state.leading = replace(leading, change=ConfigChange(settings, asked.because, asked.id))
-    state.tell(f"{held(asked.hold) if asked.hold else 'others may lead again'}: {asked.because}")
+    elif asked.dry_run:
+        state.answer(asked.id, f"would be done: {in_words(hold)}", ok=True)
+    elif asked.lost is not None:
+        end_for_the_lost(rules, state, config, asked)
+    elif leading is None:
+        begin_without_leader(rules, state, config, asked)
+    else:
+        settings = with_hold(state, config, hold)
+        change = ConfigChange(settings, asked.because, asked.id, absent=asked.absent)
+        state.leading = replace(leading, change=change)
+        state.tell(f"{in_words(hold)}: {asked.because}")
 
 
-def refusal_to_hold(rules: Rules, state: State, wanted: Hold | None) -> str:
-    """Why a hold cannot begin (or end: `wanted` is None); "" = it can."""
-    if state.leading is None:
-        return f"{rules.me} does not lead; ask {state.leader or 'the leader, once there is one'}"
+def in_words(hold: Hold | None) -> str:
+    return held(hold) if hold else "others may lead again"
+
+
+def with_hold(state: State, config: PoolConfig, hold: Hold | None) -> PoolSettings:
+    return replace(config.now, hold=hold and replace(hold, asked_at=state.now))
+
+
+def free(settings: PoolSettings) -> PoolSettings:
+    return replace(settings, hold=None)
+
+
+# --- Why a command is refused ---
+
+
+def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
+    """Empty = it may be done."""
+    hold, leader = asked.hold, state.leader if leader_lives(state, state.now) else None
+    if asked.lost is not None:
+        return refusal_for_the_lost(rules, state, asked)
+    if state.leading is not None:
+        own = refusal_to_begin(rules, state, hold, asked) if hold else refusal_to_end(rules, state)
+        return refusal_of_leader(rules, state) or own or upgrades_first(state.peers)
+    if hold and not hold.untouched and rules.counts_votes and not leader:
+        own = refusal_without_leader(rules, state, hold, asked.absent)
+        return own or upgrades_first(state.peers)
+    return f"{rules.me} does not lead; ask {leader or 'the leader, once there is one'}"
+
+
+def refusal_of_leader(rules: Rules, state: State) -> str:
     if state.leaving is not None:
         return f"it is leaving: {state.leaving.because}"
-    if under_way := change_under_way(rules, state):
-        return under_way
-    if state.fitness.store:
-        return state.fitness.store
-    if wanted and rules.hold:
+    return state.fitness.store or change_under_way(rules, state)
+
+
+def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
+    """A dry run may name another holder than the leader, which would hand over to it first."""
+    if rules.hold:
         return f"{held(rules.hold)} already"
-    if wanted is None and rules.hold is None:
-        return "the pool is neither paused nor disabled"
-    if wanted is None and state.fitness.foreign and is_idle(state):
+    if hold.holder != rules.me and not (asked.dry_run and hold.holder in rules.others):
+        return f"{rules.me} leads, not {hold.holder}"
+    there = [rules.me, *reached(rules, state, state.now)]
+    if refusal := refusal_of_absent(rules, asked.absent, there):
+        return refusal
+    if theirs := hold.holder != rules.me and state.peer(hold.holder).standing:
+        there = [name for name in there if name == hold.holder or name in theirs.hears]
+    silent = [name for name in rules.electors if name not in there + list(asked.absent)]
+    return must_know(rules, silent)
+
+
+def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name]) -> str:
+    """Members that return without the hold must not be able to elect one of them."""
+    for name in absent:
+        if name not in rules.voters:
+            return stranger(name)
+        if name in there:
+            return f"{name} is heard, it is not lost: leave out --lost {name}"
+    if absent and not rules.counts_votes:
+        return (
+            "in mode none, a lost member would start a scheduler when it returns: start it, or"
+            f" `hadelect member remove {absent[0]}`"
+        )
+    if rules.has_majority(absent):
+        return "the lost members are a majority, and could elect a leader: `hadelect member force`"
+    return ""
+
+
+def must_know(rules: Rules, silent: list[Name]) -> str:
+    if not silent:
+        return ""
+    remedy = "start it, or `hadelect member remove` it"
+    if LOCK in silent:
+        remedy = "mount it"
+    elif rules.uses_lock:
+        remedy = "start it, or bring the file server back"
+    elif rules.counts_votes:
+        remedy = f"start it, or add {' '.join([f'--lost {name}' for name in silent])}"
+    return f"all voters must know of it, and {' '.join(silent)} does not answer: {remedy}"
+
+
+def refusal_to_end(rules: Rules, state: State) -> str:
+    if rules.hold is None:
+        return NOT_HELD
+    if state.fitness.foreign and is_idle(state):
         return f"{state.fitness.foreign}: end it first, or two would run"
-    there = (rules.me, *reached(rules, state, state.now))
-    if wanted and (silent := " ".join([name for name in rules.electors if name not in there])):
-        remedy = "mount it" if rules.uses_lock else "start it, or `hadelect member remove` it"
-        return f"all voters must know of it, and {silent} does not answer: {remedy}"
-    return upgrades_first(state.peers)
+    return too_few_confirm(rules, state, rules.voters)
+
+
+def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
+    hold = rules.hold
+    if hold is None:
+        return NOT_HELD
+    if asked.lost != hold.holder or rules.holds:
+        return f"{hold.holder} keeps the scheduler, not {asked.lost}: type `{end_of(hold)}`"
+    if reaches(rules, state.peer(hold.holder), state.now):
+        return f"{hold.holder} is heard, it is not lost: type `{end_of(hold)}`"
+    if left := may_still_run_ms(state, (hold.holder,)):
+        return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
+    # The hold may have ended while this member was cut off: then it must not overrule the pool.
+    if leader_lives(state, state.now):
+        return f"others hear that {state.leader} leads: look at `hadelect status`"
+    return too_few_confirm(rules, state, rules.voters)
+
+
+def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple[Name, ...]) -> str:
+    config = state.record.config
+    if config is None:
+        return "the pool has had no leader yet: see `hadelect status`"
+    config = config if state.leaderless else without_beginning(rules, config)
+    if config.before or config.hold:
+        return f"{held(config.hold)} already" if config.hold else "a change is under way"
+    if absent and rules.uses_lock:
+        return "without the lock, --lost is not possible: a lost member could take it unseen"
+    there = [rules.me, *reached(rules, state, state.now)]
+    silent = [name for name in rules.voters if name not in there + list(absent)]
+    if refusal := refusal_of_absent(rules, absent, there) or must_know(rules, silent):
+        return refusal
+    usual = with_config(rules, config)
+    if usual.has_majority(there):
+        return "a leader can be elected: type this again when `hadelect status` shows one"
+    if rules.voters[0] in absent:  # Else both halves of a split network could do it.
+        first = rules.voters[0]
+        return f"without a leader, only the half with {first} may do this: {force_without(absent)}"
+    if left := absent and may_still_run_ms(state, absent):
+        return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
+    for name in needed(rules, absent):
+        said = state.peer(name).standing
+        if not is_at_rest(said, absent) or (said and said.config > config.id):
+            return f"{name} may still follow a leader: ask again in some seconds"
+    alone = with_config(rules, replace(config, now=replace(config.now, hold=hold)))
+    return obstacle(alone, state, state.now)
+
+
+# --- A `disable` where nobody can be elected ---
+#
+# The file server is gone, or half of the voters are. The member writes the two steps of the change
+# itself, under a new term. Between them, each member that is not lost must have the first step on
+# disk, and run nothing: from then on none of them stands.
+
+
+def needed(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
+    return [name for name in rules.voters if name != rules.me and name not in absent]
+
+
+def is_at_rest(said: PeerState | None, absent: tuple[Name, ...]) -> bool:
+    """Whether a member runs nothing, and backs nobody."""
+    if said is None or said.role is Role.PRE or said.leader or set(said.hears) & set(absent):
+        return False
+    return said.controllee.state is ControlleeState.STOPPED
+
+
+def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
+    """If this member was interrupted between the two steps, it may begin again."""
+    if rules.holds and config.before and not config.before.hold:
+        return replace(config, now=config.before, before=None)
+    return config
+
+
+def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
+    term, config = next_own_term(rules, state, state.now), without_beginning(rules, config)
+    first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
+    state.leaderless = LeaderlessHold(asked.id, first, asked.absent, state.now)
+    impose(rules, state, first)
+    state.tell(f"{in_words(asked.hold)}, without a leader: {asked.because}", warning=True)
+
+
+def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
+    begun = state.leaderless
+    if begun is not None and word.id == begun.config.id and sender not in begun.holders:
+        state.leaderless = replace(begun, holders=(*begun.holders, sender))
+
+
+def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
+    """Write the second step when all have the first one, or take that back."""
+    first = begun.config
+    assert first.before is not None
+    missing = [name for name in needed(rules, begun.absent) if not has_it(state, begun, name)]
+    done = replace(first, number=first.number + 1, before=None)
+    if state.leading is not None or id_of(state.record.config) != first.id:
+        state.answer_unknown(begun.command, "a leader was elected meanwhile")
+    elif not missing and state.durable >= state.config_serial:
+        impose(rules, state, done)
+        state.answer(begun.command, in_words(first.now.hold), ok=True)
+    elif state.now >= begun.since + 2 * rules.lease_ms:
+        impose(rules, state, replace(done, now=first.before))
+        silent = " ".join(missing) or "its own disk"
+        state.answer_unknown(begun.command, f"no answer from {silent}, so it is taken back")
+    else:
+        return
+    state.leaderless = None
+
+
+def has_it(state: State, begun: LeaderlessHold, name: Name) -> bool:
+    said = state.peer(name).standing
+    knows = said is not None and said.config == begun.config.id
+    return name in begun.holders and knows and is_at_rest(said, begun.absent)
+
+
+# --- Ends that no holder writes ---
 
 
 def tick(rules: Rules, state: Draft) -> None:
@@ -87,49 +293,11 @@ def end_expired(state: Draft) -> None:
     state.leading = replace(leading, change=change)
 
 
-def end_for_the_lost(rules: Rules, state: Draft, asked: HoldPool) -> None:
+def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
     """The holder cannot end it any more. If it lives after all, two run: the operator vouches."""
-    config = state.record.config
-    refusal = refusal_for_the_lost(rules, state, asked)
-    if refusal or config is None:
-        state.answer(asked.id, refusal, ok=False)
-        return
     term = next_own_term(rules, state, state.now)
     before = free(config.before) if config.before else None
     impose(rules, state, PoolConfig(term, config.number + 1, free(config.now), before))
     said = f"{asked.lost} is gone, others may lead again"
     state.tell(f"{said}: {asked.because}", warning=True)
     state.answer(asked.id, said, ok=True)
-
-
-def free(settings: PoolSettings) -> PoolSettings:
-    return replace(settings, hold=None)
-
-
-def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
-    hold = rules.hold
-    if hold is None:
-        return "the pool is neither paused nor disabled"
-    if asked.lost != hold.holder or rules.holds:
-        return f"{hold.holder} keeps the scheduler, not {asked.lost}: type `{end_of(hold)}`"
-    holder = state.peer(hold.holder)
-    if reaches(rules, holder, state.now):
-        return f"{hold.holder} is heard, it is not lost: type `{end_of(hold)}`"
-    left = max(holder.heard_at, state.started_at) + promise_length(LONGEST_LEASE_MS) - state.now
-    if left > 0:
-        return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
-    return may_be_outdated(rules, state)
-
-
-def may_be_outdated(rules: Rules, state: State) -> str:
-    """The hold may have ended while this member was cut off: then it must not overrule the pool."""
-    if leader_lives(state, state.now):
-        return f"others hear that {state.leader} leads: look at `hadelect status`"
-    mine = id_of(state.record.config)
-    there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
-    agree = {rules.me, *(p.name for p in there if p.standing and p.standing.config <= mine)}
-    if not rules.counts_votes or 2 * len(agree & {*rules.electors}) > len(rules.electors):
-        return ""
-    if rules.uses_lock:
-        return "the file system with HAD_LOCK_FILE must answer first"
-    return "too few members answer: start them; if they are gone, too: `hadelect member force`"

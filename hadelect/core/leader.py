@@ -23,13 +23,20 @@ from hadelect.core.lease import (
     with_next_heartbeat,
 )
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
-from hadelect.core.queries import credible, may_stay, next_own_term, outranks, reaches, standing_of
+from hadelect.core.queries import (
+    credible,
+    next_own_term,
+    outranks,
+    reaches,
+    refuses_as_double,
+    standing_of,
+    yields_to,
+)
 from hadelect.core.roles import change_role
 from hadelect.core.state import Candidacy, Draft, LeaderState, State
 from hadelect.core.vocabulary import (
     LOCK,
     MAX_TERM,
-    Arbitration,
     Cause,
     ControlleeState,
     Leadership,
@@ -207,17 +214,17 @@ def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> No
 
 
 def on_misfit_leader(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Two leaders refuse each other as incompatible: see queries.py."""
+    """A peer refuses this leader: see queries.py."""
     rival = refused.hello
-    if state.leading is None or rival is None or rival.role is not Role.LEADER:
+    if state.leading is None or rival is None:
         return
-    ours, theirs = rules.identity, rival.identity
-    if ours == theirs or rules.counts_votes:
-        return
-    if theirs.arbitration is Arbitration.NONE and not may_stay(rules, refused.sender, theirs):
-        return
-    because = f"{refused.sender} leads, too, and refuses us: our controllee dies"
-    change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, because)
+    because = refuses_as_double(rules, state)
+    is_rival = rival.role is Role.LEADER and not rival.double
+    if is_rival and yields_to(rules, refused.sender, rival.identity):
+        because = f"{refused.sender} leads, too, and refuses us"
+    if because:
+        because += ": our controllee dies"
+        change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, because)
 
 
 def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) -> None:

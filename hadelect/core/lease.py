@@ -15,6 +15,7 @@ from hadelect.core.queries import (
     blocking_misfits,
     copy_now,
     has_learned,
+    is_mute,
     leader_lives,
 )
 from hadelect.core.state import LONG_AGO, Draft, Known, LeaderState, Promise, State
@@ -120,7 +121,7 @@ def grant_refusal(
         return VoteDenial.PROMISED
     if blocking_misfits(rules, state):
         return VoteDenial.INCOMPATIBLE
-    if now < state.mute_until or state.role is Role.PRE:
+    if is_mute(rules, state, now) or state.role is Role.PRE:
         return VoteDenial.MUTE
     if not has_learned(rules, state, now):
         return VoteDenial.BLANK

@@ -16,6 +16,10 @@ it to itself: a `Lock` answers the member's messages from what it finds on the f
 5. The answer to a rename may be lost. If the name is there then, it must be of this rename, not of
    an earlier one, which gave less time: so no number is used twice, not even by two lives of one
    member. As with terms, the remainder of a number tells whose it is.
+6. A name with a lower number than one seen before is of an older copy, which says nothing about the
+   present holder. That holder takes it at once; all others wait for a lease.
+7. A standby writes there once in a lease, to prove that it could take the lock. So does a member
+   whose rename has failed: a write makes its machine forget an old listing.
 """
 
 from collections.abc import Generator
@@ -63,6 +67,7 @@ class Claim:
     term: Term = NO_TERM  # The last one in which it was held.
     lease_ms: Millis = Millis(0)
     config: ConfigId = NO_CONFIG
+    lock: str = ""  # Tells this lock from any other. It stands beside the name.
 
 
 # --- What a Lock asks of the file system. Each answer comes with the time when it came. ---
@@ -95,7 +100,19 @@ class Write:
     config: PoolConfig
 
 
-Request = Look | Rename | Read | Write
+@dataclass(frozen=True, slots=True)
+class Touch:
+    """Write something beside the lock, and remove it. Answer: None."""
+
+
+@dataclass(frozen=True, slots=True)
+class Remember:
+    """This is the pool's lock: use no other one, after a reboot, too. Answer: None."""
+
+    lock: str
+
+
+Request = Look | Rename | Read | Write | Touch | Remember
 Answered = tuple[Any, Millis]
 Answers = Generator[Request, Answered, tuple[Message, ...]]
 
@@ -115,6 +132,9 @@ class Lock:
         self._now = Millis(0)  # When the last answer came.
         self._seen: Claim | None = None
         self._seen_at = Millis(0)  # When it was seen first.
+        self._newest = Claim(0)  # Of all that were seen.
+        self._pools = ""  # The lock that a leader was last heard to use.
+        self._writes_until = Millis(0)  # A write has worked: the next proof is due then.
         # The last term in which we took the lock.
         self._taken = found.promised_term if found and found.promised_to == me else NO_TERM
         self._used = 0  # The highest number that we have used.
@@ -124,6 +144,9 @@ class Lock:
         """What the lock says to this message of its member."""
         if not isinstance(message, ANSWERED):
             return ()
+        if isinstance(message, Report) and message.standing.lock not in ("", self._pools):
+            yield from self._ask(Remember(message.standing.lock))
+            self._pools = message.standing.lock
         if not (isinstance(message, Alive | OffersConfig) and self._holds):
             yield from self._look()  # The holder learns from its rename whether the name is old.
         match message:
@@ -135,6 +158,7 @@ class Lock:
                 reply = PreVoteReply(round, self._denial(proof), self._state())
                 return (reply, *(yield from self._news(standing.config)))
             case Report(standing):
+                yield from self._prove_writes(standing.longest_lease_ms)
                 return (Report(self._state()), *(yield from self._news(standing.config)))
             case OffersConfig(config):
                 return (yield from self._keep(config))
@@ -152,8 +176,19 @@ class Lock:
     @property
     def _holds(self) -> bool:
         """Whether we had the lock when we last saw it."""
-        seen = self._seen
-        return seen is not None and (seen.holder, seen.term) == (self._me, self._taken)
+        return self._seen is not None and self._is_ours(self._seen)
+
+    def _is_ours(self, claim: Claim) -> bool:
+        return (claim.holder, claim.term) == (self._me, self._taken)
+
+    @property
+    def _is_older(self) -> bool:
+        return self._claim.number < self._newest.number
+
+    @property
+    def _lease_ms(self) -> Millis:
+        """For how long a holder may go on after a change of the name."""
+        return max(self._claim.lease_ms, self._newest.lease_ms)
 
     def _ask(self, request: Request) -> Generator[Request, Answered, Any]:
         answer, self._now = yield request
@@ -165,15 +200,24 @@ class Lock:
     def _see(self, found: Claim) -> None:
         if found != self._seen:
             self._seen, self._seen_at = found, self._now
+        if found.number > self._newest.number or found.lock != self._newest.lock:
+            self._newest = found
+
+    def _prove_writes(self, lease_ms: Millis) -> Generator[Request, Answered, None]:
+        if self._now >= self._writes_until:
+            yield from self._ask(Touch())
+            self._writes_until = Millis(self._now + lease_ms)
 
     def _rename(self, wanted: Claim) -> Generator[Request, Answered, bool]:
         """Give the lock this name, with a new number. Returns whether it has it."""
-        last = max(self._used, self._claim.number)
+        last = max(self._used, self._newest.number)
+        self._writes_until = Millis(0)  # It may fail.
         self._used = (last // MARKS + 1) * MARKS + self._mark
         new = replace(wanted, number=self._used)
         if (yield from self._ask(Rename(self._claim, new))):
             self._see(new)
             return True
+        yield from self._ask(Touch())
         yield from self._look()  # If only the answer was lost, the new name is there.
         return self._claim == new
 
@@ -182,11 +226,13 @@ class Lock:
     def _denial(self, proof: DeathProof | None) -> VoteDenial | None:
         """Why this member may not take the lock; None = it may."""
         claim = self._claim
-        if claim.holder is None or self._now >= self._seen_at + promise_length(claim.lease_ms):
+        if self._now >= self._seen_at + promise_length(self._lease_ms):
             return None
+        if self._is_older:
+            return VoteDenial.LEADER_ALIVE
         # A member asks for votes only when its own process tree is dead.
         is_over = proof is not None and (proof.leader, proof.term) == (claim.holder, claim.term)
-        return None if self._holds or is_over else VoteDenial.LEADER_ALIVE
+        return None if claim.holder is None or self._holds or is_over else VoteDenial.LEADER_ALIVE
 
     def _vote(self, asked: VoteRequest) -> Answers:
         denial: VoteDenial | None = VoteDenial.PROMISED
@@ -220,9 +266,12 @@ class Lock:
 
     def _renew(self, alive: Alive) -> Answers:
         """Who leads without votes, because it holds the pool, takes the lock so."""
+        if not self._holds and (news := (yield from self._news(alive.standing.config))):
+            return news  # Its hold may have ended.
         lease_ms = Millis(0)
         for _ in range(TRIES):
-            if self._denial(None) is not None or alive.term < self._claim.term:
+            is_ours = self._is_ours(self._newest) and self._now < self._owed_until
+            if alive.term < self._claim.term or (self._denial(None) and not is_ours):
                 break
             if (yield from self._hold(alive.term, alive.lease_ms, alive.sent_at)):
                 lease_ms = alive.lease_ms
@@ -257,12 +306,12 @@ class Lock:
 
     def _state(self) -> PeerState:
         claim = self._claim
-        free_at = self._seen_at + promise_length(claim.lease_ms)
-        is_held = claim.holder is not None and self._now < free_at
+        is_fresh = self._now < self._seen_at + promise_length(self._lease_ms)
+        is_held = is_fresh and (claim.holder is not None or self._is_older)
         return PeerState(
             role=Role.PASSIVE,
             term=claim.term,
-            leader=claim.holder if is_held else None,
+            leader=claim.holder if is_held and not self._is_older else None,
             leader_heard_ms=Millis(self._now - self._seen_at if is_held else 0),
             known_term=claim.term,
             blank=claim.term == NO_TERM,
@@ -272,8 +321,9 @@ class Lock:
             drained=False,
             hears=(),
             led=claim.term,
-            longest_lease_ms=claim.lease_ms,
+            longest_lease_ms=self._lease_ms,
             config=claim.config,
+            lock=claim.lock,
         )
 
 

@@ -13,6 +13,7 @@ from hadelect.core import (
     controllee,
     hold,
     leader,
+    mode,
     pool_config,
     replica_gate,
     resign,
@@ -124,6 +125,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     if record.config is not None:
         rules = pool_config.with_config(rules, record.config, expired=record.hold_expired)
         record = replace(record, longest_lease_ms=max(record.longest_lease_ms, rules.lease_ms))
+        record = replace(record, mode=record.mode or rules.identity.arbitration.value)
     if not (same_boot and record.held_until):  # Its clock has begun anew.
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
@@ -216,6 +218,9 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
             why = "its authority ran out: it could not renew the lock in time"
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
     dispatch(rules, state, event)
+    mode.go_on(rules, state)
+    if state.leaderless is not None:
+        hold.go_on(rules, state, state.leaderless)
     if rules.errands:
         commands.tell_leader(rules, state)
     if state.ending and state.leading is None:
@@ -284,6 +289,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
 
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
+    if state.durable < state.mode_serial:  # Others wait for it.
+        state.report_due = state.now
     controllee.store_works(state, written.serial)
     candidate.on_own_vote_durable(rules, state, written)
     leader.on_term_durable(rules, state, written)
@@ -299,6 +306,7 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     news = refusal_to_tell(view, because, state.now)
     if hello or not reaches(rules, view, state.now):  # Else a second process used its name.
         view = replace(view, refused_because=because, refused_at=state.now, misfit=hello)
+    view = replace(view, lacks_state=refused.lacks_state)
     if news:
         view = replace(view, told_refusal=because, told_refusal_at=state.now)
     state.update_peer(view)
@@ -308,6 +316,8 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
             words += f"; {said(reason(Topic.MISFIT, peer=refused.sender))}"
         state.tell(words, warning=True)
     leader.on_misfit_leader(rules, state, refused)
+    if hello and state.leading is None:
+        mode.on_misfit(rules, state, hello)
 
 
 def refusal_to_tell(view: PeerView, because: str, now: Millis) -> bool:
@@ -371,7 +381,7 @@ def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
 
 def heard(view: PeerView, now: Millis, standing: PeerState | None = None) -> PeerView:
     """Mark the peer as alive and compatible. Its last `standing` is valid until the next one."""
-    view = replace(view, heard_at=now, gone=False, refused_because="")
+    view = replace(view, heard_at=now, gone=False, refused_because="", lacks_state="")
     if standing is None:
         return view
     was_new = view.was_new or (standing.blank and standing.role is Role.PASSIVE)
@@ -426,8 +436,9 @@ def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message)
             resign.on_ask_handover(rules, state, sender, message)
         case HoldsConfig():
             pool_config.on_holds(state, sender, message)
+            hold.on_holds(state, sender, message)
         case ProposesLease():
-            pool_config.on_proposed_lease(state, message)
+            pool_config.on_proposed_lease(rules, state, message)
         case Report() | OffersConfig() | Hello() | Goodbye() | Probe() | ProbeReply():
             pass
         case _:
@@ -525,14 +536,15 @@ def patience_is_over(rules: Rules, state: State) -> bool:
 def listens_until(rules: Rules, state: State) -> Millis:
     """A member that has just started need not listen for long once all others have said that nobody
     ever led; or that they know no newer list than the one by which it holds the pool; or once the
-    lock has no holder.
+    lock has no holder, and none of them leads (the lock may be an older copy).
     """
     heard_of_one = state.term != NO_TERM or state.leader is not None or state.told_at > LONG_AGO
     if heard_of_one or not state.peers:
         return state.patience_until
-    if rules.holds and all(peer.standing for peer in state.peers):
+    heard_all = all(peer.standing for peer in state.peers)
+    if rules.holds and heard_all:
         return state.started_at
-    lock = state.peer(LOCK).standing if rules.uses_lock else None
+    lock = state.peer(LOCK).standing if rules.uses_lock and heard_all else None
     if all(peer.was_new for peer in state.peers) or (lock and lock.leader is None):
         return min(state.patience_until, Millis(state.started_at + rules.greet_ms))
     return state.patience_until

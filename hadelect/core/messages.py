@@ -65,6 +65,8 @@ class PeerState:
     config: ConfigId = NO_CONFIG  # Of the agreed configuration that it knows.
     drained_because: str = ""
     unready_because: str = ""  # Why its controllee would be of no use yet.
+    other_mode: bool = False  # Its disk still has another mode than its file (mode.py).
+    lock: str = ""  # Mode lock: names the lock that its leader uses; "" = not known.
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,7 @@ class Hello:
     config: PoolConfig | None = None  # The agreed configuration; None = it knows of none.
     agrees: bool = True  # It can take an agreed configuration; the first release cannot.
     replication: str = ""  # HOST:PORT of its replication daemon; "" = none, or not told.
+    double: bool = False  # It refuses the receiver: it hears another process of that name.
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,10 +24,17 @@ from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Rece
 from hadelect.core.frozen import replace
 from hadelect.core.lease import agreed_lease, majority_until
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
-from hadelect.core.queries import leader_lives, next_own_term, reached, reaches
+from hadelect.core.queries import (
+    leader_lives,
+    may_still_run_ms,
+    mode_is_confirmed,
+    next_own_term,
+    reached,
+    reaches,
+)
 from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.roles import change_role, to_passive
-from hadelect.core.state import ConfigChange, Draft, LeaseWish, Offer, PeerView, State
+from hadelect.core.state import ConfigChange, Draft, LeaderState, LeaseWish, Offer, PeerView, State
 from hadelect.core.text import difference, held
 from hadelect.core.vocabulary import (
     LOCK,
@@ -156,8 +163,8 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
 
 
 def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
-    """`leads`: the sender is a leader. In mode majority, a leader takes a value from another one
-    only: then its own list is out of date, as after a restored backup, and two schedulers run.
+    """`leads`: the sender is a leader. An elected leader makes the offers of earlier leaders older.
+    Any other newer value shows that its own is out of date, as after a restored backup.
     """
     leading, mine = state.leading, state.record.config
     if config.id == id_of(mine) and not wins_tie(own, config, mine):
@@ -166,11 +173,17 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
         return
     if config.id < id_of(mine) or not is_ours(own, state, sender, config):
         return
-    if leading and own.counts_votes and not leads:
+    is_elected = leading and own.counts_votes and not rules_in_force(own, state).elects_itself
+    if is_elected and not leads and config.term <= state.term:
         return  # An offer that came to nothing, which we make older (`next_offer`).
-    if leading and leading.offer and leading.offer.config == config:
-        return  # Our own offer: it counts once all have it.
+    if leading and leading.offer and is_own_offer(leading.offer.config, config):
+        return  # It counts once all have it.
     take(own, state, sender, config)
+
+
+def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
+    """The present one, or the one that it takes back."""
+    return config == offered or config.id == (offered.term, offered.number - 1)
 
 
 def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
@@ -253,7 +266,8 @@ def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
     """Put it into the record, and know the peers that are in it. `write_config` must follow."""
     record = with_hold_time(own.me, state.record, config, state.now)
     owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))  # It may be acked meanwhile.
-    state.record = replace(record, config=config, longest_lease_ms=owed)
+    mode = record.mode or own.identity.arbitration.value
+    state.record = replace(record, config=config, longest_lease_ms=owed, mode=mode)
     if own.replicates and state.replica is None and own.me in config.now.members:
         state.replica = UNKNOWN_YET  # It was a witness, which has no state.
     update_peers(own, state)
@@ -333,19 +347,25 @@ def press_for_lease(own: Rules, state: Draft, wish: LeaseWish) -> None:
     if config is None or config.now.lease_ms != wish.instead_of or wish.lease_ms == wish.instead_of:
         state.lease_wish = None
     elif leading is not None:
-        if not (leading.change or config.before or upgrades_first(state.peers)):
+        rules = rules_in_force(own, state)
+        if may_change_lease(rules, state):
             state.lease_wish = None  # One change after the other: now it is its turn.
-            on_proposed_lease(state, word)
+            on_proposed_lease(rules, state, word)
     elif state.leader is not None and state.now - wish.told_at >= own.heartbeat_ms:
         state.lease_wish = replace(wish, told_at=state.now)
         state.do(Send(state.leader, word))
 
 
-def on_proposed_lease(state: Draft, proposed: ProposesLease) -> None:
+def may_change_lease(rules: Rules, state: State) -> bool:
+    hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
+    return not (hindrance or upgrades_first(state.peers))
+
+
+def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:
     leading, config = state.leading, state.record.config
-    if leading is None or config is None or leading.change or config.before:
+    if leading is None or config is None or not may_change_lease(rules, state):
         return
-    if config.now.lease_ms == proposed.lease_ms or upgrades_first(state.peers):
+    if config.now.lease_ms == proposed.lease_ms:
         return
     settings = replace(config.now, lease_ms=proposed.lease_ms)
     state.leading = replace(leading, change=ConfigChange(settings, proposed.because))
@@ -384,6 +404,8 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     assert config is not None
     if asked.seen != config.id:
         return "the members have changed meanwhile: look again with `hadelect member list`"
+    if state.fitness.store:
+        return state.fitness.store
     if rules.me not in asked.members:
         return f"{rules.me} leads: hand over first"
     if len(set(wanted)) < len(wanted):
@@ -395,7 +417,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
     old = upgrades_first([p for p in state.peers if p.name in there or p.name in wanted])
-    return old or too_few_answer(rules, there, wanted)
+    return old or too_few_answer(rules, there, wanted) or may_be_outdated(rules, state, wanted)
 
 
 def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
@@ -404,6 +426,27 @@ def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ..
     if rules.identity.arbitration is not Arbitration.MAJORITY or 2 * len(silent) < len(wanted):
         return ""
     return f"the new list would have no majority: {' '.join(silent)} does not answer"
+
+
+def may_be_outdated(rules: Rules, state: State, staying: tuple[Name, ...]) -> str:
+    """Why a holder writes no value; empty = it may. Its hold may have ended, and what it writes
+    would be newer than that end. `staying`: the voters after the change.
+    """
+    voters = tuple([name for name in rules.voters if name in staying])
+    return too_few_confirm(rules, state, voters) if rules.elects_itself else ""
+
+
+def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str:
+    """Empty if the lock, or a majority of these voters, answers and knows no newer value."""
+    mine = id_of(state.record.config)
+    there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
+    agree = {rules.me, *(p.name for p in there if p.standing and p.standing.config <= mine)}
+    if rules.uses_lock:
+        return "" if LOCK in agree else "the file system with HAD_LOCK_FILE must answer first"
+    if not rules.counts_votes or 2 * len(agree.intersection(voters)) > len(voters):
+        return ""
+    command = "remove" if state.leading else "force"
+    return f"too few members answer: start them; if they are gone: `hadelect member {command}`"
 
 
 def change_under_way(rules: Rules, state: State) -> str:
@@ -436,7 +479,7 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
         tuple([name for name in names if name not in asked.lost])
         for names in (config.now.members, config.now.witnesses)
     )
-    settings = settings_with(config, members, witnesses, config.now.lease_ms)
+    settings = settings_with(config, members or (rules.me,), witnesses, config.now.lease_ms)
     forced = PoolConfig(next_own_term(rules, state, state.now), config.number + 1, settings)
     impose(rules, state, forced)
     said = f"{in_words(forced)}; gone for good: {' '.join(asked.lost)}"
@@ -451,24 +494,29 @@ def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
-    now, silence = state.now, promise_length(LONGEST_LEASE_MS)
+    """It also helps a member that waits for them to confirm its mode, and one that was removed."""
+    now = state.now
     if state.role is Role.LEADER or leader_lives(state, now):
         return f"{state.leader} leads: use `hadelect member remove`"
-    if not rules.counts_votes or rules.uses_lock:
+    takes_part = rules.is_voter and mode_is_confirmed(rules, state)
+    if takes_part and (not rules.counts_votes or rules.uses_lock):
         mode = rules.identity.arbitration.value
         return f"mode {mode} needs no majority: use `hadelect member remove`"
     if unknown := [name for name in asked.lost if name not in rules.peers]:
         return f"{' '.join(unknown)}: no other member of this pool has this name"
-    if set(rules.identity.members) <= set(asked.lost):
+    rest = [name for name in rules.voters if name not in asked.lost]
+    if not rules.is_voter and rest:
+        return f"{rules.me} is no member: type this on {rest[0]}, or name that one as lost, too"
+    if set(rules.identity.members) <= set(asked.lost) and (rest or state.fitness.program):
         return "only witnesses would be left, and they never lead: begin a new pool"
-    rest = [peer for peer in state.peers if peer.name not in asked.lost]
-    if silent := [peer.name for peer in rest if not reaches(rules, peer, now)]:
+    there = (rules.me, *reached(rules, state, now))
+    if silent := [name for name in rest if name not in there]:
         return f"{' '.join(silent)} does not answer either: start it, or name it as lost, too"
-    if rules.has_majority([rules.me, *(peer.name for peer in rest)]):
+    if rules.uses_lock and LOCK not in there:
+        return "the file system with HAD_LOCK_FILE must answer first"
+    if takes_part and rules.has_majority(rest):
         return "a majority is there: it elects a leader; then use `hadelect member remove`"
-    heard = max([peer.heard_at for peer in state.peers if peer.name in asked.lost])
-    left = max(heard, state.started_at) + silence - now
-    if left > 0:
+    if left := may_still_run_ms(state, asked.lost):
         return f"one of them may still lead: ask again in {left / 1000:.0f} s"
     return ""
 
@@ -520,6 +568,9 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
         return None
     if config.before is None and change is None and not is_doubted(state, config):
         return None
+    staying = change.settings if change else config.now
+    if may_be_outdated(rules_in_force(own, state), state, staying.voters):
+        return None
     mine = Term(max(state.term, config.term))  # Mode none: another leader's may be higher.
     if config.term != mine:
         return replace(config, term=mine)
@@ -549,7 +600,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     leading = state.leading
     assert leading is not None
     new = with_config(own, offer.config)
-    if leading.change and not leading.change.force and awaited(own, offer):
+    if leading.change and not leading.change.force and awaited(own, leading, offer):
         return False
     if not new.counts_votes:
         there = reached(rules_in_force(own, state), state, state.now)
@@ -563,14 +614,15 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
-def awaited(own: Rules, offer: Offer) -> list[Name]:
+def awaited(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
     """The members that lack this offer, and must have it whatever the majority says: those that it
-    adds, and all voters if a hold begins.
+    adds, and all voters that are not lost if a hold begins.
     """
     now, before = offer.config.now, offer.config.before or offer.config.now
     needed = [name for name in now.voters if name not in before.voters]
     if now.hold and not before.hold:
-        needed += electors(own, before)
+        absent = leading.change.absent if leading.change else ()
+        needed += [name for name in electors(own, before) if name not in absent]
     return [name for name in needed if name != own.me and name not in offer.holders]
 
 
@@ -578,7 +630,7 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     """Enough others have it: this leader takes it, too."""
     leading, old, config = state.leading, state.record.config, offer.config
     assert leading is not None
-    change = leading.change
+    change, is_everywhere = leading.change, not awaited(own, leading, offer)
     is_done = old is not None and config.number > old.number and config.before is None
     # Else it has yet to begin: an earlier change has ended first.
     over = change if is_done and change and change.settings == config.now else None
@@ -588,14 +640,14 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     state.leading = leading
     set_config(own, state, config)
     hold, was_held = config.hold, old and old.hold
-    if hold and hold.length_ms and not was_held and not awaited(own, offer):
+    if hold and hold.length_ms and not was_held and is_everywhere:
         until = Millis(hold.asked_at + hold.length_ms)  # All voters have it, and wait longer.
         state.record = replace(state.record, held_until=until)
     write_config(state)
     if is_done:
         state.tell(in_words(config))
     if over and over.command:
-        state.answer(over.command, in_words(config), ok=True)
+        state.answer(over.command, over.failure or in_words(config), ok=not over.failure)
 
 
 def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
@@ -603,29 +655,32 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
     leading, rules = state.leading, rules_in_force(own, state)
     assert leading is not None
     missing = [peer for peer in rules.peers if peer not in offer.holders]
-    if leading.change and offer.config.before and state.now >= patience_until(rules, offer):
+    change = leading.change
+    if change and offer.config.before and state.now >= patience_until(rules, leading, offer):
         withdraw(own, state, offer, " ".join(missing))
     elif state.now - offer.told_at >= rules.heartbeat_ms:
         state.leading = replace(leading, offer=replace(offer, told_at=state.now))
         state.send(missing, OffersConfig(offer.config))
 
 
-def patience_until(rules: Rules, offer: Offer) -> Millis:
+def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
     """A new member that has just started is mute for a while: then nobody may count on it."""
-    mute = 0 if awaited(rules, offer) else promise_length(LONGEST_LEASE_MS)
+    mute = 0 if awaited(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + mute)
 
 
 def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
-    """Offer the old settings again, with a higher number: some may have the new ones on disk."""
+    """Offer the old settings again, with a higher number: some may have the new ones on disk. Only
+    when these are agreed, the command is refused for certain.
+    """
     config, leading = state.record.config, state.leading
     assert config is not None
     assert leading is not None
+    assert leading.change is not None
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
-    if awaited(own, offer):
+    if awaited(own, leading, offer):
         why += "; has `hadelect had` been started there?"
     state.tell(why, warning=True)
-    if leading.change and leading.change.command:
-        state.answer(leading.change.command, why, ok=False)
-    state.leading = replace(leading, change=None)
+    back = replace(leading.change, settings=config.now, failure=why)
+    state.leading = replace(leading, change=back)
     make_offer(own, state, replace(config, term=offer.config.term, number=offer.config.number + 1))

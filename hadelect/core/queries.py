@@ -10,12 +10,15 @@ from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, PeerState
 from hadelect.core.state import LONG_AGO, PeerView, Promise, State
-from hadelect.core.text import Reason, Topic, because, held, hindrance, stranger
+from hadelect.core.text import Reason, Topic, because, force_without, held, hindrance, stranger
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
+    CALL_MS,
     LOCK,
+    LONGEST_LEASE_MS,
     MAX_TERM,
     NO_CONFIG,
+    NO_MODE,
     NO_TERM,
     TERM_LEAP,
     Arbitration,
@@ -28,6 +31,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
     next_term,
+    promise_length,
 )
 
 # --- Which terms a member believes: a wrong number must not use up all terms ---
@@ -100,10 +104,9 @@ def with_doubt(state: State, view: PeerView, said: PeerState) -> tuple[PeerView,
 # would show that. So:
 # 1. Mode none: nobody stands or votes while a misfit leads or could be elected without us. Misfits
 #    in mode none need only each other; those in mode majority need a majority of the list.
-# 2. Mode majority: nobody stands or votes while a misfit in another mode leads or stands, or one
-#    with another list leads. Others in mode majority need voters that are bound by a promise to us.
-# 3. Two leaders that are misfits to each other meet when a partition heals. Mode none yields to
-#    mode majority. Of two in mode none, the junior one yields. Two in mode majority both go on.
+# 2. Modes majority and lock: nobody stands or votes while a misfit leads, or one in another mode
+#    stands. Others in our mode need voters that are bound by a promise to us.
+# 3. Of two leaders that are misfits to each other, one yields when they meet (`yields_to`).
 # A Hello is at most `retry_refused_ms` old: less than the promise of any new voter lasts.
 
 
@@ -142,12 +145,51 @@ def might_lead(rules: Rules, misfit: Hello | None) -> bool:
     if misfit is None or misfit.identity == rules.identity:
         # A name used twice, or another protocol: its role is unknown.
         return not rules.counts_votes
-    # With another list, it may have a majority that needs none of our voters.
     if rules.counts_votes and misfit.identity.arbitration is rules.identity.arbitration:
-        return misfit.role is Role.LEADER and misfit.identity.voters != rules.voters
+        return misfit.role is Role.LEADER
     if rules.counts_votes:
         return misfit.role in (Role.ELECTION, Role.LEADER)
     return misfit.identity.arbitration is Arbitration.NONE or misfit.role is Role.LEADER
+
+
+def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
+    """The misfits that said a moment ago that they lead."""
+    return [
+        peer.name
+        for peer in state.peers
+        if (hello := last_hello(rules, peer, now)) and hello.role is Role.LEADER
+    ]
+
+
+def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
+    """Of a misfit that is still there."""
+    is_there = peer.refused_because and now - peer.refused_at < rules.lease_ms + CALL_MS
+    return peer.misfit if is_there else None
+
+
+def refuses_as_double(rules: Rules, state: State) -> str:
+    """Why a holder, which needs no votes, must run nothing: it may be a clone. Empty = it may.
+
+    This lasts a while after the refusals end: the other one of its name may not know yet.
+    """
+    for peer in state.peers if rules.holds else ():
+        is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
+        if peer.misfit and peer.misfit.double and is_recent:
+            return f"{peer.name} hears another HAD under this name: stop the one that is a copy"
+    return ""
+
+
+STAYS_FIRST = (Arbitration.MAJORITY, Arbitration.LOCK, Arbitration.NONE)
+
+
+def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
+    """Whether this leader yields to a misfit that leads. The misfit gets the opposite answer."""
+    ours = rules.identity
+    if rules.counts_votes and theirs.pool != ours.pool and rules.me not in theirs.voters:
+        return False  # That machine has moved to another pool.
+    if theirs.arbitration is not ours.arbitration:
+        return STAYS_FIRST.index(theirs.arbitration) < STAYS_FIRST.index(ours.arbitration)
+    return may_stay(rules, sender, theirs)
 
 
 def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
@@ -162,6 +204,52 @@ def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
         there = theirs.members.index(sender) < theirs.members.index(rules.me)
         return here if here is there else sender < rules.me
     return here
+
+
+# --- Whether the mode of this member's file is the pool's (mode.py) ---
+
+
+def mode_is_confirmed(rules: Rules, state: State) -> bool:
+    return state.record.mode in ("", rules.identity.arbitration.value)
+
+
+def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
+    """The voters that have not confirmed our mode."""
+    others = [peer for peer in state.peers if peer.name in rules.voters]
+    missing = [peer for peer in others if not confirms_mode(rules, peer, state.now)]
+    if not rules.counts_votes and 2 * len(missing) <= len(rules.voters):
+        return [peer for peer in missing if not needs_majority(rules, state, peer)]
+    return missing
+
+
+def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
+    """In PRE, a scheduler of the old mode may be left there."""
+    said = peer.standing
+    ready = said is not None and said.role is not Role.PRE and not said.other_mode
+    return ready and reaches(rules, peer, now)
+
+
+def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
+    """Whether a misfit does not lead, and would need a majority of our voters for that."""
+    hello = last_hello(rules, peer, state.now)
+    if hello is None or hello.role in (Role.PRE, Role.LEADER):
+        return False
+    same_list = hello.config == state.record.config
+    return same_list and hello.identity.arbitration is Arbitration.MAJORITY
+
+
+def mode_trouble(rules: Rules, state: State) -> str:
+    """Why this member neither leads nor votes in the mode of its file; empty = it may."""
+    if mode_is_confirmed(rules, state):
+        return ""
+    missing = mode_waits_for(rules, state)
+    silent = [peer.name for peer in missing if not last_hello(rules, peer, state.now)]
+    before = "" if state.record.mode == NO_MODE else f" (the pool has {state.record.mode})"
+    return (
+        f"HAD_ARBITRATION = {rules.identity.arbitration.value} is new here{before}, and"
+        f" {' '.join([peer.name for peer in missing])} must confirm it: write one mode into all"
+        " files, and restart HAD where you have changed it"
+    ) + (f"; if gone for good: {force_without(silent)}" if silent else "")
 
 
 # --- How old the copies of the state are now ---
@@ -245,6 +333,12 @@ def leader_lives(state: State, now: Millis) -> bool:
     return not is_proven_over(state, state.term, state.leader)
 
 
+def may_still_run_ms(state: State, lost: tuple[Name, ...]) -> int:
+    """For how long one of these members may go on leading, since its last sign of life."""
+    signs = [max(peer.heard_at, peer.refused_at) for peer in state.peers if peer.name in lost]
+    return max(0, max(state.started_at, *signs) + promise_length(LONGEST_LEASE_MS) - state.now)
+
+
 def is_proven_over(state: State, term: Term, leader: Name) -> bool:
     """Whether that leadership is proven over."""
     return bool(state.released) and Leadership(term, leader) in state.released
@@ -269,6 +363,11 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
     return next_term(believed(state, known_term(state), *told), rules.seat(rules.me))
 
 
+def is_mute(rules: Rules, state: State, now: Millis) -> bool:
+    """Whether neither its vote nor its ack counts."""
+    return now < state.mute_until or not mode_is_confirmed(rules, state)
+
+
 def is_idle(state: State) -> bool:
     """Whether a leader runs nothing and is not about to: its controllee has ended in a pause."""
     if state.leading is None or state.restart_at is not None or state.gate.run is not None:
@@ -278,6 +377,8 @@ def is_idle(state: State) -> bool:
 
 def unfit_because(rules: Rules, state: State) -> str:
     """Why this member should not lead; empty = it is fit."""
+    if other_mode := mode_trouble(rules, state):
+        return other_mode
     if rules.witness:
         return "a witness never leads"
     if rules.hold and not rules.holds:
@@ -297,6 +398,8 @@ def unfit_because(rules: Rules, state: State) -> str:
         return "not ready yet"
     if state.role is not Role.LEADER and not state.secret_hash:
         return "the supervisor is not ready"
+    if alone := refuses_as_double(rules, state) or lacks_state(rules, state):
+        return alone
     if state.role is Role.LEADER:
         return ""
     if rules.uses_lock and not rules.elects_itself and (lost := lock_trouble(rules, state)):
@@ -311,9 +414,21 @@ def lock_trouble(rules: Rules, state: State) -> str:
     lock = state.peer(LOCK)
     if not reaches(rules, lock, state.now):
         return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
-    if lock.standing and state.heard_at > LONG_AGO and lock.standing.term < state.term:
-        return "HAD_LOCK_FILE is another lock than that of the last leader: is it the shared one?"
+    hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
+    if lock.standing and hears_leader and lock.standing.term < state.term:
+        return f"HAD_LOCK_FILE does not show that {state.leader} leads: is it the shared one?"
     return ""
+
+
+def lacks_state(rules: Rules, state: State) -> str:
+    """Mode lock: a holder needs no lock, but the scheduler's state must be mounted."""
+    return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
+
+
+def lock_of_leader(rules: Rules, state: State) -> str:
+    """Which lock the leader uses, as far as this member knows."""
+    source = LOCK if state.leader == rules.me else state.leader
+    return next((p.standing.lock for p in state.peers if p.name == source and p.standing), "")
 
 
 def drained(why: str) -> Reason:
@@ -351,7 +466,7 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     if next_own_term(rules, state, now) > MAX_TERM:
         yield hindrance(Topic.TERMS_SPENT, term=known_term(state))
     if unheard := unheard_at_start(rules, state, now):
-        left = seconds(state.started_at + longest_lease(rules, state) - now)
+        left = seconds(asks_until(rules, state) - now)
         yield hindrance(Topic.JUST_STARTED, unheard=unheard, left_seconds=left)
 
 
@@ -371,19 +486,27 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     Mode none asks all peers that it reaches. In the first lease after a start, or after it was not
     scheduled for a lease or longer, it does not know them yet.
 
-    Mode majority: who holds a paused pool needs no votes, but an operator may have ended its hold
-    while its machine was off. So after a boot, a majority must know nothing newer.
+    Modes majority and lock: a holder needs no votes, but its hold may have ended while its machine
+    was off. So after a boot it asks first. Paused, it needs a majority. Disabled, it waits for all,
+    as long as a member without memory would.
     """
     if rules.counts_votes:
-        if not (rules.paused and rules.elects_itself and state.record.forgetful):
+        if not (rules.elects_itself and state.record.forgetful):
             return ""
         heard = [rules.me, *(peer.name for peer in state.peers if peer.standing)]
         silent = [name for name in rules.electors if name not in heard]
-        return ", ".join(silent) if 2 * len(silent) >= len(rules.electors) else ""
+        if rules.paused:
+            return ", ".join(silent) if 2 * len(silent) >= len(rules.electors) else ""
+        return ", ".join(silent) if now < asks_until(rules, state) else ""
     began = now if was_paused(rules, state, now) else state.started_at
     if now >= began + longest_lease(rules, state):
         return ""
     return ", ".join(p.name for p in state.peers if p.standing is None or p.heard_at < began)
+
+
+def asks_until(rules: Rules, state: State) -> Millis:
+    length = promise_length(LONGEST_LEASE_MS) if rules.counts_votes else longest_lease(rules, state)
+    return Millis(state.started_at + length)
 
 
 def was_paused(rules: Rules, state: State, now: Millis) -> bool:
@@ -439,7 +562,7 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
         mute = [p.name for p in state.peers if p.standing and p.standing.mute]
-        mute += [rules.me] if now < state.mute_until else []
+        mute += [rules.me] if is_mute(rules, state, now) else []
         voting = {rules.me, *reached(rules, state, now)}.difference(mute)
         left = min(left, len(voting.intersection(rules.electorates[0])) - rules.majority)
     return max(0, left)
@@ -540,7 +663,7 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         ),
         known_term=known_term(state),
         blank=led_term(state) == NO_TERM,
-        mute=now < state.mute_until,
+        mute=is_mute(rules, state, now),
         fit=not unfit,
         unfit_because=unfit,
         drained=state.record.drained,
@@ -552,4 +675,7 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         config=state.record.config.id if state.record.config else NO_CONFIG,
         drained_because=state.record.drained_because,
         unready_because="" if leads else state.fitness.unready,
+        other_mode=state.durable < state.mode_serial
+        or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
+        lock=lock_of_leader(rules, state) if rules.uses_lock else "",
     )

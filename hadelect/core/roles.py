@@ -36,10 +36,9 @@ def leave_leader(rules: Rules, state: Draft, because: str) -> None:
         commands.mark_stopping(state)
         state.secret_hash = ""
     if leading.change and leading.change.command:
-        lost = f"not known: ask `hadelect member list` ({because})"
-        state.answer(leading.change.command, lost, ok=False)
+        state.answer_unknown(leading.change.command, because)
     if state.leaving and state.leaving.command:
-        state.answer(state.leaving.command, f"interrupted: {because}", ok=False)
+        state.answer_unknown(state.leaving.command, because)
     commands.stop_probing(state)
     commands.cancel_hooks(state)
     replica_gate.cancel(state)

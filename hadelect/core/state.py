@@ -11,6 +11,7 @@ from typing import Self
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
 from hadelect.core.frozen import Frozen, astuple, dataclass, replace
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
+from hadelect.core.text import not_known
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     NO_TERM,
@@ -46,6 +47,7 @@ class PeerView:
     refused_because: str = ""  # Why it is incompatible; "" = it is not.
     refused_at: Millis = LONG_AGO  # When that was last seen.
     misfit: Hello | None = None  # The Hello that it sent then.
+    lacks_state: str = ""  # See PeerRefused.
     told_refusal: str = ""  # The last warning about it in the log.
     told_refusal_at: Millis = LONG_AGO  # When that was logged.
 
@@ -119,6 +121,19 @@ class ConfigChange:
     because: str
     command: int = 0  # The operator's command to answer at the end; 0 = none.
     force: bool = False  # Also if a new member does not answer.
+    absent: tuple[Name, ...] = ()  # A hold begins without these.
+    failure: str = ""  # Why it is being taken back: then `settings` are the old ones.
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderlessHold:
+    """A `disable` that this member begins without a leader (hold.py)."""
+
+    command: int
+    config: PoolConfig  # Its first step.
+    absent: tuple[Name, ...]
+    since: Millis
+    holders: tuple[Name, ...] = ()  # They have that step on disk.
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +267,9 @@ class State(Frozen):
     # The record that names the promise's holder. No ack leaves before this record is on disk.
     promise_serial: int = 0
     config_serial: int = 0  # The record that has our agreed configuration.
+    mode_serial: int = 0  # The record that has our mode.
     lease_wish: LeaseWish | None = None
+    leaderless: LeaderlessHold | None = None
     known: tuple[Known, ...] = ()  # The newest leaderships that we heard of, newest last.
     released: tuple[Leadership, ...] = ()  # Proven over: their messages do not count any more.
     fenced: Leadership | None = None  # HAD_FENCE_COMMAND has said that it is over.
@@ -317,6 +334,9 @@ class Draft(State, frozen=False):
 
     def answer(self, command: int, text: str, *, ok: bool) -> None:
         self.do(Answer(command, ok, text))
+
+    def answer_unknown(self, command: int, why: str) -> None:
+        self.do(Answer(command, ok=False, text=not_known(why), unknown=True))
 
     def persist(self, record: Record, *then: Send) -> int:
         """Write the record; `then` leaves once it is on disk. Returns the serial of this write."""

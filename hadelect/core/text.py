@@ -5,6 +5,7 @@
 Law: The names of topics and facts are a contract with users' scripts; they are only ever added.
 """
 
+from collections.abc import Iterable
 from enum import Enum
 from typing import assert_never
 
@@ -410,6 +411,16 @@ def held(hold: Hold) -> str:
 def end_of(hold: Hold) -> str:
     """The command that ends it."""
     return "hadelect resume" if hold.untouched else "hadelect enable"
+
+
+def not_known(why: str) -> str:
+    """The answer to a command that has begun, but whose end was not seen."""
+    return f"not known: {why}; see `hadelect status`"
+
+
+def force_without(lost: Iterable[str]) -> str:
+    """The command, as it is typed."""
+    return f"`hadelect member force {' '.join([f'--lost {name}' for name in lost])} --reason …`"
 
 
 def stranger(name: str) -> str:

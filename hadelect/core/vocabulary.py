@@ -21,6 +21,7 @@ MAX_TERM = Term(2**53)  # Limit of the wire, and of exact numbers in JSON reader
 LONGEST_LEASE_MS = Millis(15_000)  # Mode majority: the longest lease that any member may have.
 CALL_MS = 3000  # A member that starts is dialled within this time by all that miss it.
 LOCK = Name("lock")  # Mode lock: the peer that stands for the lock (lock.py).
+NO_MODE = "changing"  # In a record: the old mode is given up, and no new one is confirmed.
 TERM_LEAP = 2**32  # No working member is further behind: one leadership a second for two years.
 
 # Names of messages, events and effects in flight records and metrics, where they differ from the

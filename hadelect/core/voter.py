@@ -19,6 +19,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries import (
     active_promise,
     credible,
+    is_mute,
     leader_lives,
     obstacle,
     outranks,
@@ -186,11 +187,13 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     state.heard_at, state.stalled_ms, state.objected = state.now, Millis(0), False
     wait_again(state, Millis(state.now + patience))
     because = f"{sender} leads term {alive.term}"
+    if news and rules.uses_lock:  # The Report tells our side of the lock which one is the pool's.
+        state.report_due = state.now
     if state.role is Role.ELECTION:
         to_passive(rules, state, Cause.FOLLOWS, because)
     elif news:
         state.tell(because)
-    if state.now < state.mute_until:
+    if is_mute(rules, state, state.now):
         # It may have voted for a later candidate and forgotten it: its ack must not count.
         answer_without_promise(rules, state, sender, alive)
         return

@@ -231,20 +231,26 @@ class ChangeMembersRequest(_message.Message):
     def __init__(self, members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., seen_term: _Optional[int] = ..., seen_number: _Optional[int] = ..., force: _Optional[bool] = ..., dry_run: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., lease_seconds: _Optional[float] = ..., lost: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HoldRequest(_message.Message):
-    __slots__ = ("begin", "untouched", "seconds", "lost", "reason", "operator")
+    __slots__ = ("begin", "untouched", "seconds", "lost", "reason", "operator", "absent", "dry_run", "holder")
     BEGIN_FIELD_NUMBER: _ClassVar[int]
     UNTOUCHED_FIELD_NUMBER: _ClassVar[int]
     SECONDS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
     begin: bool
     untouched: bool
     seconds: int
     lost: str
     reason: str
     operator: str
-    def __init__(self, begin: _Optional[bool] = ..., untouched: _Optional[bool] = ..., seconds: _Optional[int] = ..., lost: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+    absent: _containers.RepeatedScalarFieldContainer[str]
+    dry_run: bool
+    holder: str
+    def __init__(self, begin: _Optional[bool] = ..., untouched: _Optional[bool] = ..., seconds: _Optional[int] = ..., lost: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., absent: _Optional[_Iterable[str]] = ..., dry_run: _Optional[bool] = ..., holder: _Optional[str] = ...) -> None: ...
 
 class RestartRequest(_message.Message):
     __slots__ = ("member", "reason", "operator", "wait_seconds")

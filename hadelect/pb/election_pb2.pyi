@@ -184,7 +184,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +203,8 @@ class Standing(_message.Message):
     CONFIG_FIELD_NUMBER: _ClassVar[int]
     DRAINED_BECAUSE_FIELD_NUMBER: _ClassVar[int]
     UNREADY_BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    OTHER_MODE_FIELD_NUMBER: _ClassVar[int]
+    LOCK_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -221,7 +223,9 @@ class Standing(_message.Message):
     config: ConfigId
     drained_because: str
     unready_because: str
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ...) -> None: ...
+    other_mode: bool
+    lock: str
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ...) -> None: ...
 
 class PoolConfig(_message.Message):
     __slots__ = ("id", "now", "before")
@@ -270,7 +274,7 @@ class Identity(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., arbitration: _Optional[_Union[Arbitration, str]] = ..., controllee: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("identity", "version", "life", "role", "config", "agrees", "replication")
+    __slots__ = ("identity", "version", "life", "role", "config", "agrees", "replication", "double")
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LIFE_FIELD_NUMBER: _ClassVar[int]
@@ -278,6 +282,7 @@ class Hello(_message.Message):
     CONFIG_FIELD_NUMBER: _ClassVar[int]
     AGREES_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
+    DOUBLE_FIELD_NUMBER: _ClassVar[int]
     identity: Identity
     version: str
     life: str
@@ -285,7 +290,8 @@ class Hello(_message.Message):
     config: PoolConfig
     agrees: bool
     replication: str
-    def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., version: _Optional[str] = ..., life: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., config: _Optional[_Union[PoolConfig, _Mapping]] = ..., agrees: _Optional[bool] = ..., replication: _Optional[str] = ...) -> None: ...
+    double: bool
+    def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., version: _Optional[str] = ..., life: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., config: _Optional[_Union[PoolConfig, _Mapping]] = ..., agrees: _Optional[bool] = ..., replication: _Optional[str] = ..., double: _Optional[bool] = ...) -> None: ...
 
 class Report(_message.Message):
     __slots__ = ("standing",)

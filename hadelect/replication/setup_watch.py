@@ -10,9 +10,9 @@ from itertools import chain
 from pathlib import Path
 
 from hadelect.config import state_faults
-from hadelect.config.checks import LOCAL_FILE_SYSTEMS
 from hadelect.config.model import Config
 from hadelect.config.mounts import file_system_of
+from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Event, SharesFiles, Warned
 from hadelect.core.vocabulary import Name

@@ -5,8 +5,9 @@
     list-65.2.json         the agreed configuration that this name names
 
 Law 1: every look opens the directory anew, so that an NFS client asks its server.
-Law 2: a member makes the directory only if it has never seen one. Otherwise the file system may not
-       be mounted, and the member would lead beside the others.
+Law 2: a lock is made once, by an operator or by the first member of a new pool. That member must
+       know that all others see the same directory. Otherwise the file system may not be mounted,
+       and the member would lead beside the others.
 Law 3: only one thread waits for the file system, which may hang for hours; nothing waits for it.
 """
 
@@ -24,10 +25,11 @@ from pathlib import Path
 from typing import Any, assert_never
 from urllib.parse import quote, unquote
 
-from hadelect.config.checks import unmounted
 from hadelect.config.model import Config
+from hadelect.config.shared_place import are_all_here, is_private, unmounted
 from hadelect.core.effects import Record
 from hadelect.core.events import Event, PeerRefused, Received
+from hadelect.core.frozen import replace
 from hadelect.core.lock import (
     MARKS,
     Answers,
@@ -35,8 +37,10 @@ from hadelect.core.lock import (
     Lock,
     Look,
     Read,
+    Remember,
     Rename,
     Request,
+    Touch,
     Write,
     queued,
 )
@@ -83,13 +87,102 @@ def write_whole(place: Path, text: str) -> None:
     new.rename(place)
 
 
+class LockDirectory:
+    """The directory of the lock, and which lock this member takes for the pool's."""
+
+    def __init__(self, lock_file: Path, state_dir: Path) -> None:
+        self.path = lock_file.with_name(f"{lock_file.name}.d")
+        self._known = state_dir / KNOWN
+
+    def known(self) -> str:
+        """Empty if it has never seen or heard of one. An operator may change it at any time."""
+        return self._known.read_text().strip() if self._known.exists() else ""
+
+    def remember(self, lock: str) -> None:
+        if lock != self.known():
+            write_whole(self._known, f"{lock}\n")
+
+    def names(self) -> list[str]:
+        try:
+            return [path.name for path in self.path.iterdir()]
+        except FileNotFoundError:
+            return []
+
+    def make(self, why: str) -> None:
+        """Make the directory with the lock in it, in one step: two may try at once."""
+        new = self.path.with_name(f".{self.path.name}.{secrets.token_hex(8)}")
+        new.mkdir()
+        try:
+            (new / f"id-{secrets.token_hex(8)}").write_text(f"{why}\n", errors="backslashreplace")
+            (new / name_of(Claim(1))).touch()
+            new.rename(self.path)
+        except OSError as error:
+            if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
+                raise  # Even so it may have been renamed: remove nothing.
+            shutil.rmtree(new, ignore_errors=True)
+
+    def create(self, why: str) -> None:
+        """For an operator: use the lock that is there, or make one."""
+        self.make(why)
+        lock = id_in(self.names())
+        if not lock or not any(map(claim_in, self.names())):
+            raise LockError(f"{self.path} is there, but is no whole lock: remove it first")
+        self._known.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
+        self.remember(lock)
+
+
+def id_in(names: list[str]) -> str:
+    """Empty unless there is exactly one."""
+    found = [name for name in names if name.startswith("id-")]
+    return found[0] if len(found) == 1 else ""
+
+
+class RollCall:
+    """Before there is a lock, each member keeps changing a file of its own beside that place. Who
+    sees such a file change knows that its member sees the same directory.
+    """
+
+    def __init__(self, directory: Path, config: Config) -> None:
+        here = [config.me] if are_all_here(config.members) else config.members
+        self._files = {
+            member.name: directory.with_name(f".{directory.name}.{quote(member.name, safe='')}")
+            for member in (*here, config.me)
+        }
+        self._me = config.me.name
+        self._first_seen: dict[str, str] = {}
+        self._has_called = False
+
+    def waits_for(self) -> list[str]:
+        """Empty = this member may make the lock. Only the first one does, so that it leads."""
+        self._has_called = True
+        self._files[self._me].write_text(secrets.token_hex(8))
+        others = [name for name in self._files if name != self._me]
+        silent = [name for name in others if not self._has_changed(name)]
+        first = next(iter(self._files))
+        return silent or ([] if first == self._me else [first])
+
+    def _has_changed(self, name: str) -> bool:
+        try:
+            content = self._files[name].read_text()
+        except FileNotFoundError:
+            content = ""
+        return self._first_seen.setdefault(name, content) != content
+
+    def end(self) -> None:
+        if self._has_called:
+            self._files[self._me].unlink(missing_ok=True)
+            self._has_called = False
+
+
 class LockFiles:
     """Carries out what `Lock` asks for. Every method may raise OSError, and may take for ever."""
 
-    def __init__(self, lock_file: Path, state_dir: Path) -> None:
-        self.directory = lock_file.with_name(f"{lock_file.name}.d")
-        self._known = state_dir / KNOWN
-        self._id = self._known.read_text().strip() if self._known.exists() else ""
+    def __init__(self, lock_file: Path, config: Config) -> None:
+        self._lock_file = lock_file
+        self._config = config
+        self._lock = LockDirectory(lock_file, config.state_dir)
+        self.directory = self._lock.path
+        self._roll_call = RollCall(self.directory, config)
 
     def carry_out(self, request: Request) -> Any:
         match request:
@@ -101,56 +194,88 @@ class LockFiles:
                 return self._read(self._list_path(named))
             case Write(config):
                 return self._write(config)
+            case Touch():
+                return self._touch()
+            case Remember(lock):
+                return self._lock.remember(lock)
         assert_never(request)
+
+    def lacks_state(self) -> str:
+        """Why no scheduler may start here although it needs no lock; "" = no reason is known.
+
+        Without STATE_FILE, the state is taken to lie on the file system of the lock.
+        """
+        places = self._config.shared_state
+        try:
+            for place in places or (self._lock_file,):
+                if mount := unmounted(place):
+                    return f"{mount} is not mounted, and may hold the scheduler's state: mount it"
+            for place in places:
+                is_bare = self.directory.is_relative_to(place) and not self.directory.exists()
+                if is_bare or not place.exists():
+                    return f"STATE_FILE {place} is not there: mount its file system"
+        except OSError as error:
+            return f"the scheduler's state cannot be read ({error}): mount its file system"
+        return ""
 
     def _look(self) -> Claim:
         for _ in range(TRIES):
-            try:
-                names = [path.name for path in self.directory.iterdir()]
-            except FileNotFoundError:
-                names = []
-            claims = [claim for name in names if (claim := claim_in(name))]
-            if claims:
-                self._check_id([name for name in names if name.startswith("id-")])
-                return max(claims, key=lambda claim: claim.number)
+            names = self._lock.names()
+            if claims := sorted(filter(None, map(claim_in, names)), key=lambda one: one.number):
+                lock = self._checked(id_in(names))
+                self._roll_call.end()
+                for older in claims[:-1]:  # A backup was copied over it.
+                    (self.directory / name_of(older)).unlink(missing_ok=True)
+                return replace(claims[-1], lock=lock)
             if not names:
                 self._make()
-        raise LockError(f"{self.directory} has no lock in it. {self._reset_remedy()}")
+        raise LockError(f"{self.directory} has no lock in it. {self._remedy(remove=True)}")
 
-    def _reset_remedy(self) -> str:
+    def _remedy(self, case: str = "it is gone for good", *, remove: bool = False) -> str:
+        exported = " --exported" if is_private(self._lock_file, self._config.members) else ""
+        share = ", this machine exports the directory" if exported else ""
+        first = f"remove {self.directory}, then " if remove else ""
         return (
-            f"If it is gone for good: stop all members, remove {self.directory} and, on each,"
-            f" {self._known}, and start them"
+            f"Only if {case}{share}, and no other member runs a scheduler:"
+            f" {first}`hadelect lock create{exported}`"
         )
 
-    def _check_id(self, found: list[str]) -> None:
-        if not self._id and len(found) == 1:
-            write_whole(self._known, f"{found[0]}\n")
-            self._id = found[0]
-        elif [self._id] != found:
+    def _checked(self, found: str) -> str:
+        known = self._lock.known()
+        if not found:
+            raise LockError(f"{self.directory} is no whole lock. {self._remedy(remove=True)}")
+        if known not in ("", found):
+            remedy = self._remedy("that one is gone for good")
             raise LockError(
-                f"{self.directory} is not the lock that this member knows: is the right file system"
-                f" mounted? {self._reset_remedy()}"
+                f"{self.directory} is not the pool's lock: mount the right file system. {remedy}"
             )
+        self._lock.remember(found)
+        return found
 
     def _make(self) -> None:
-        """Make the directory with the lock in it, in one step: two members may try at once."""
         if mount := unmounted(self.directory):
-            raise LockError(f"{mount} is not mounted, so {self.directory} cannot be seen")
-        if self._id:
+            raise LockError(f"{mount} is not mounted, so {self.directory} cannot be seen: mount it")
+        if self._lock.known():
             raise LockError(
-                f"{self.directory} is not there: is its file system mounted? {self._reset_remedy()}"
+                f"{self.directory} is not there: mount its file system. {self._remedy()}"
             )
-        new = self.directory.with_name(f".{self.directory.name}.{secrets.token_hex(8)}")
-        new.mkdir()
+        if others := self._roll_call.waits_for():
+            raise LockError(
+                f"there is no {self.directory} yet; it is made when {' '.join(others)} sees that"
+                " place, too: mount its file system on all members, and start them."
+                f" {self._remedy('this is a new pool')}"
+            )
+        self._lock.make(f"made by {self._config.me.name}")
+
+    def _touch(self) -> None:
+        trial = self.directory / f"trial-{quote(self._config.me.name, safe='')}"
         try:
-            (new / f"id-{secrets.token_hex(8)}").touch()
-            (new / name_of(Claim(1))).touch()
-            new.rename(self.directory)
+            trial.touch()
+            trial.unlink(missing_ok=True)
         except OSError as error:
-            if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
-                raise  # Even so it may have been renamed: remove nothing.
-            shutil.rmtree(new, ignore_errors=True)
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # A rename needs no room.
+                why = f"{self.directory} takes no writes ({error.strerror})"
+                raise LockError(f"{why}: mount it writable for this user") from error
 
     def _rename(self, old: Claim, new: Claim) -> bool:
         try:
@@ -179,7 +304,8 @@ class LockFiles:
                 raise LockError(f"{place} is of a newer release: install that one here, too")
             return config_from(body)
         except (ValueError, KeyError, TypeError) as error:
-            raise LockError(f"{place} is damaged ({error}). {self._reset_remedy()}") from None
+            remedy = self._remedy("it stays so", remove=True)
+            raise LockError(f"{place} is damaged ({error}). {remedy}") from None
 
     def _write(self, config: PoolConfig) -> None:
         body = {"format": FORMAT, **config_to(config)}
@@ -236,7 +362,7 @@ class LockPort:
             return [Received(LOCK, said) for said in end.value]
         except OSError as error:
             because = str(error) if isinstance(error, LockError) else f"HAD_LOCK_FILE: {error}"
-            return [PeerRefused(LOCK, because)]
+            return [PeerRefused(LOCK, because, lacks_state=self._files.lacks_state())]
 
 
 def lock_port(
@@ -246,4 +372,4 @@ def lock_port(
     if config.arbitration != "lock" or config.lock_file is None:
         return None
     lock = Lock(Name(config.me.name), secrets.randbelow(MARKS), found)
-    return LockPort(lock, LockFiles(config.lock_file, config.state_dir), hear)
+    return LockPort(lock, LockFiles(config.lock_file, config), hear)

@@ -14,9 +14,9 @@ from hadelect.supervisor import double_slot_file
 # A new field takes the next format number, a line in SINCE, and one more sample in
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
-FORMAT = 3
+FORMAT = 4
 # Fields of Record that format 1 lacks, and the first format with them.
-SINCE = {"file_lease_ms": 2, "drained_because": 2, "held_until": 3, "hold_expired": 3}
+SINCE = {"file_lease_ms": 2, "drained_because": 2, "held_until": 3, "hold_expired": 3, "mode": 4}
 TERMS = ("term", "led", "promised_term")  # The fields of Record that hold a term.
 
 
@@ -49,8 +49,8 @@ def encode(memory: Memory) -> bytes:
     config = record.config if record else None
     body = {
         "format": FORMAT,
-        # Format 1 knows the list, but no change of it.
-        "readable_by": FORMAT if config and config.number > 1 else 1,
+        # Format 1 knows the list, but no change of it. Format 3 only lacks the mode.
+        "readable_by": 3 if config and config.number > 1 else 1,
         "boot_id": memory.boot_id,
         "members": memory.voters.members,
         "witnesses": memory.voters.witnesses,

@@ -95,15 +95,24 @@ def prepare(config: Config) -> Prepared:
         log = tried(lambda: log_of(config))
         past = tried(lambda: _history(config)) if store is not None else None
         if store is None or members is None or udp is None or log is None or past is None:
-            raise tried.refusal()
+            raise logged(tried.refusal(), config, log)
         if tried.failed:
-            raise tried.refusal()
+            raise logged(tried.refusal(), config, log)
         opened.pop_all()
     voters = members.voters
     rules = rules_of(config, voters.members, voters.witnesses)
     found_here = (*store.warnings, *(tls.warnings if tls else ()), members.warning)
     config = replace(config, warnings=(*config.warnings, *filter(None, found_here)))
     return Prepared(config, rules, members, store, tls, place, udp, log, past)
+
+
+def logged(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:
+    """Also into HAD_LOG, if that is a file. The caller writes it to stderr."""
+    if log is not None and config.log.path is not None:
+        text = f"does not start: {'; '.join(refusal.problems)}"
+        log.warning(text)
+        log.close()
+    return refusal
 
 
 def _store(config: Config, opened: contextlib.ExitStack) -> Store:

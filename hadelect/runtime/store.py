@@ -172,7 +172,7 @@ class Store:
                 # The list of the file holds again. If it is another one, the old pool may still
                 # run: this member must listen for it, like one that has lost its record.
                 forgetful = record.forgetful or voters != self.found.voters
-                record = replace(record, config=None, forgetful=forgetful)
+                record = replace(record, config=None, forgetful=forgetful, mode="")
             if (self.voters, record) != (self.found.voters, self.found.record):
                 # An old record does not become current.
                 boot = self._boot_id if self.current else ""

@@ -165,9 +165,8 @@ def test_machines_are_asked_through_a_collector_that_has_answered(
     """Without -pool, HTCondor picks one by chance each time: the next one may hang."""
     for place, name in enumerate(pool.names):
         pool.remote(place, healthy(pool.names, name))
-    named, unnamed = ': > "$0.named"', 'until [ -e "$0.named" ]; do :; done; sleep 0.3'
-    script = f'if [ "$1" = -pool ]; then {named}; else {unnamed}; fi; cat {condor}/machines'
-    (condor / "condor_status").write_text(f"#!/bin/sh\n{script}\n")
+    slow_without_pool = f'#!/bin/sh\n[ "$1" = -pool ] || sleep 0.3\ncat {condor}/machines\n'
+    (condor / "condor_status").write_text(slow_without_pool)
     assert "1 of 2 machines answered" in hadelect("check pool", "--within", "60").out
 
 

@@ -355,6 +355,7 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     assert answer.code == 1
     assert answer.err == "hadelect: refused: its copy is too old; the list has not changed\n"
     agreed.begin([one])
+    agreed.up()
     answer = hadelect("member replace", one, two)
     assert answer.code == 1
     assert f"{one} leads, and no member that stays can take its place" in answer.err
@@ -394,6 +395,7 @@ def test_apply(agreed: Agreed, hadelect: Terminal) -> None:
     agreed.files = {one: proposal([two, one], [four], lease=5)}
     agreed.local.change(agreed.status(one))
     agreed.write(agreed.files[one])
+    agreed.pool.remote(3, agreed.status(four))
     answer = hadelect("member apply", "--format", "json")
     assert answer.code == 0, answer.err
     asked = agreed.asked
@@ -435,6 +437,7 @@ def test_force(agreed: Agreed, hadelect: Terminal) -> None:
     answer = hadelect("member force", "--lost", two, "--lost", "127.0.0.3", "--reason", "fire")
     assert answer.code == 0
     assert answer.out.startswith("as you say\n")
+    assert "HAD refuses to start after the next reboot" in answer.err
     assert f"  HAD_LIST = {one}\n" in answer.out
     asked = agreed.asked
     assert (list(asked.lost), list(asked.members)) == ([two, three], [])
@@ -519,6 +522,7 @@ def test_wrong_names(agreed: Agreed, hadelect: Terminal, words: list[str], why: 
 def test_a_refusal(agreed: Agreed, hadelect: Terminal, words: str) -> None:
     """The leader's reason, and exit 1."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0\x1b[2J")
+    agreed.up()
     answer = hadelect(f"member {words}")
     assert (answer.code, answer.out) == (1, "")
     assert answer.err == "hadelect: refused: cm2 runs 0.1.0\\x1b[2J\n"

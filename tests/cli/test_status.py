@@ -114,7 +114,7 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     first, then, *others = hadelect("status").out.splitlines()
     assert first.startswith("NO LEADER: 1 of 3 members are reachable, and 2 must be")
     assert then.startswith("also: start the members that are off")
-    assert "`hadelect member force --reason …`" in then
+    assert f"`hadelect member force --lost {two} --lost {three} --reason …`" in then
     assert others[:2] == [f"also: {two} is unreachable", f"also: {three} is unreachable"]
 
 

@@ -4,10 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import checks
+from hadelect.config import shared_place
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
 from hadelect.config.model import Config, failover_bound, survives
+from hadelect.config.mounts import file_system_of
 
 PAIR = ("HAD_LIST=127.0.0.1:1001 127.0.0.1:1002", "HAD_MEMBER=127.0.0.1:1001")
 
@@ -60,16 +61,16 @@ def test_the_place_of_the_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     start.
     """
     config = read(tmp_path, "HAD_LOCK_FILE=/no/such/place/x")
-    assert (config.warnings, list(checks.place_warnings(config))) == (
+    assert (config.warnings, list(shared_place.place_warnings(config))) == (
         (),
         ["HAD_LOCK_FILE = /no/such/place/x: there is no directory /no/such/place; make it"],
     )
     (tmp_path / "link").symlink_to(tmp_path)
     (tmp_path / "fstab").write_text(f"head:/x {tmp_path} nfs defaults 0 0\n")
-    monkeypatch.setattr(checks, "FSTAB", tmp_path / "fstab")
+    monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
     linked = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/link/x")
-    assert "is not mounted" in next(checks.place_warnings(linked))
-    assert not list(checks.place_warnings(read(tmp_path, mode="none")))
+    assert "is not mounted" in next(shared_place.place_warnings(linked))
+    assert not list(shared_place.place_warnings(read(tmp_path, mode="none")))
 
 
 def test_another_mode_needs_no_lock(tmp_path: Path) -> None:
@@ -85,9 +86,29 @@ def test_a_file_system_of_this_machine_alone(
         f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 8:1 / {tmp_path} rw shared:1 - xfs /dev/b rw\n"
     )
     monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", mounts)
-    assert checks.file_system_of(tmp_path / "x") == "xfs"
+    assert file_system_of(tmp_path / "x") == "xfs"
     others = ("HAD_LIST=127.0.0.1:1001 10.0.0.9:1002", "HAD_ALLOW_INSECURE=true")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", *others)
-    assert "a file system of this machine (xfs)" in "\n".join(checks.place_warnings(config))
+    assert "a file system of this machine (xfs)" in "\n".join(shared_place.place_warnings(config))
     monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", tmp_path / "none")
-    assert checks.file_system_of(tmp_path) == ""
+    assert file_system_of(tmp_path) == ""
+
+
+@pytest.mark.parametrize(
+    ("kind", "warning", "advice"),
+    [
+        ("nfs", "", "NFSv3"),
+        ("nfs4", "", "grace period"),
+        ("ceph", "even if a standby died", ""),
+        ("fuse.s3fs", "two schedulers may run", ""),
+        ("cifs", "", "a rename must be one step"),
+    ],
+)
+def test_what_holds_on_a_file_system(tmp_path, monkeypatch, kind, warning, advice):
+    (tmp_path / "mountinfo").write_text(f"2 1 8:1 / {tmp_path} rw - {kind} server:/x rw\n")
+    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", tmp_path / "mountinfo")
+    config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x")
+    found = (shared_place.place_warnings(config), shared_place.place_advice(config))
+    for expected, printed in zip((warning, advice), map("".join, found), strict=True):
+        assert expected in printed
+        assert bool(printed) is bool(expected)

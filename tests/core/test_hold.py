@@ -68,6 +68,7 @@ def holding(hold, **options):
 
 
 def resume(leader):
+    leader.hear(B, Report(standing()))
     leader.feed(HoldPool(2, None, "done"))
     return agree(leader, B, C)
 
@@ -181,11 +182,12 @@ def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
     assert member.role() is Role.LEADER
 
 
-def test_the_holder_that_boots_alone_leads_after_it_has_listened():
+def test_the_holder_that_boots_alone_waits_like_a_member_without_memory():
     member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C)), current=False)
-    member.wait(2000)
+    member.hear(B, Report(standing()))
+    member.wait(LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
-    member.wait(2000)
+    member.wait(1000)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -348,8 +350,8 @@ def test_a_hold_begins_only_when_all_voters_have_it(hold):
     leader = agreed(rules_of(), B, C)
     told = leader.feed(HoldPool(1, hold, "why"))
     while not of(told, Answer):
-        told = leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
-        told += leader.wait(500) + ack(leader, B)
+        told = leader.wait(500) + ack(leader, B)
+        told += leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
         assert leader.state.record.config.hold is None
     assert of(told, Answer)[0].text.startswith(f"not changed: no answer from {C}")
     agree(leader, B)

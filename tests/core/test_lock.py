@@ -9,7 +9,18 @@ from hadelect.core.effects import Answer, Record
 from hadelect.core.events import ForcePool, PeerRefused, Persisted
 from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
-from hadelect.core.lock import MARKS, Claim, Lock, Look, Read, Rename, Write, queued
+from hadelect.core.lock import (
+    MARKS,
+    Claim,
+    Lock,
+    Look,
+    Read,
+    Remember,
+    Rename,
+    Touch,
+    Write,
+    queued,
+)
 from hadelect.core.member import wake_at
 from hadelect.core.messages import (
     Alive,
@@ -67,6 +78,7 @@ class Files:
 
     def __init__(self) -> None:
         self.claim, self.now = NEW, 0
+        self.asked: list[Any] = []
         self.configs: dict[tuple[Term, int], PoolConfig] = {}
         self.twist: Callable[[Any], Any] = lambda answer: answer
 
@@ -80,6 +92,7 @@ class Files:
             return end.value
 
     def carry_out(self, request: Any) -> Any:
+        self.asked.append(request)
         match request:
             case Look():
                 return self.claim
@@ -131,7 +144,7 @@ def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
 def test_a_holder_that_comes_back_too_late_has_lost_it():
     files, ours = Files(), Lock(A, MARK[A])
     files.ask(ours, vote_for(64))
-    files.claim = Claim(9, B, Term(65), LEASE)
+    files.claim = Claim(9 * MARKS, B, Term(65), LEASE)
     (ack,) = files.ask(ours, alive(A, 64, 5000))
     assert (ack.lease_ms, ack.standing.leader, ack.standing.term) == (0, B, 65)
 
@@ -253,6 +266,44 @@ def test_the_agreed_configuration_lies_beside_the_lock():
     assert files.ask(ours, OffersConfig(replace(config, number=2))) == ()
 
 
+def test_an_older_copy_is_free_for_its_holder_at_once_and_for_others_after_a_lease():
+    files, ours, theirs = Files(), Lock(A, MARK[A]), Lock(B, MARK[B])
+    files.ask(ours, vote_for(64))
+    files.ask(theirs, Report(standing()))
+    files.claim, files.now = NEW, 500
+    assert files.ask(theirs, vote_for(65))[0].refusal is VoteDenial.LEADER_ALIVE
+    assert files.ask(ours, alive(A, 64, 500))[0].lease_ms == LEASE
+    assert files.claim.number > 2 * MARKS
+    files.claim, files.now = NEW, 3530
+    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # Its authority is over.
+    assert isinstance(files.ask(theirs, vote_for(65))[0], Vote)
+
+
+def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
+    files, standby = Files(), Lock(B, MARK[B])
+    for files.now in (0, 1000, 3000):
+        files.ask(standby, Report(standing(longest_lease_ms=LEASE)))
+    assert files.asked.count(Touch()) == 2
+    files.twist = lambda answer: False if answer is True else answer
+    files.ask(standby, vote_for(65))
+    assert files.asked[-2:] == [Touch(), Look()]
+
+
+def test_the_leaders_lock_is_remembered_once():
+    """An operator may choose another one afterwards."""
+    files, standby = Files(), Lock(B, MARK[B])
+    for _ in range(2):
+        files.ask(standby, Report(standing(lock="id-1")))
+    assert [one for one in files.asked if isinstance(one, Remember)] == [Remember("id-1")]
+
+
+def test_a_holder_whose_hold_has_ended_does_not_take_the_lock():
+    files, ended = Files(), PoolConfig(Term(65), 5, LISTS)
+    files.claim, files.configs = replace(NEW, config=ended.id), {ended.id: ended}
+    assert files.ask(Lock(A, MARK[A]), alive(A, 128, 0)) == (OffersConfig(ended),)
+    assert files.claim.holder is None
+
+
 def test_the_lock_answers_only_what_needs_an_answer():
     assert Files().ask(Lock(A, MARK[A]), Goodbye("")) == ()
 
@@ -278,7 +329,7 @@ def test_a_member_without_the_lock_is_unfit():
     alone.hear(LOCK, Report(standing()))
     assert lock_trouble(RULES, alone.state) == ""
     alone.follow(B, 65)
-    assert "another lock" in lock_trouble(RULES, alone.state)
+    assert "is it the shared one?" in lock_trouble(RULES, alone.state)
     alone.hear(LOCK, Report(standing(term=Term(65))))
     assert standing_of(RULES, alone.state, alone.now).fit
 

@@ -51,7 +51,8 @@ def misfit(name: Name, mode: Arbitration, role: Role, controllee: str = "SCHEDD"
         (MAJORITY, NONE, Role.PASSIVE, True),  # It sees us and does not stand.
         (MAJORITY, NONE, Role.ELECTION, False),
         (MAJORITY, NONE, Role.LEADER, False),
-        (MAJORITY, MAJORITY, Role.LEADER, True),  # Its voters owe it silence, we ask them.
+        (MAJORITY, MAJORITY, Role.LEADER, False),
+        (MAJORITY, MAJORITY, Role.ELECTION, True),  # It needs our voters.
     ],
 )
 def test_who_stands_beside_a_misfit(
@@ -159,11 +160,10 @@ def test_what_a_misfit_says_is_renewed_within_a_promise() -> None:
     assert replace(rules, lease_ms=Millis(60_000)).retry_refused_ms == 5000
 
 
-def test_a_double_of_one_name_ends_no_leadership() -> None:
-    """It is one of us by its configuration: whoever it is, it proves nothing."""
-    leader = leader_of(rules_of(B, NONE), A, C)
-    told = leader.feed(PeerRefused(A, WHY, Hello(leader.rules.identity, "0.1.0", "x", Role.LEADER)))
-    assert of(told, Emit)[0].warning
+def test_a_leader_that_is_refused_as_a_double_goes_on_by_its_votes() -> None:
+    leader = leader_of(rules_of(B), A, C)
+    hello = Hello(leader.rules.identity, "1", "x", Role.LEADER, double=True)
+    assert of(leader.feed(PeerRefused(A, WHY, hello)), Emit)[0].warning
     assert leader.role() is Role.LEADER
 
 

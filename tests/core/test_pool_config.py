@@ -89,14 +89,20 @@ def order(member, *members, number=1, **options):
     return ChangePool(number, members, (), "an operator asks", seen, **options)
 
 
+def take_back(leader):
+    """B and C ack, but take no offer, until the leader gives up; they take its old value again."""
+    told = ()
+    while not leader.state.leading.change.failure:
+        told += leader.wait(200) + ack(leader, B) + ack(leader, C)
+    assert not of(told, Answer)  # The next leader could still finish it.
+    return told + agree(leader, B, C)
+
+
 def test_a_change_is_done_only_when_its_own_list_is_agreed():
     """The end of an earlier one, which failed, is no success."""
     leader = agreed(rules_of(), B, C)
     leader.feed(order(leader, A, B, C, D))
-    told = ()
-    while not of(told, Answer):  # The new machine never answers.
-        told = leader.wait(250) + ack(leader, B) + ack(leader, C)
-    assert not of(told, Answer)[0].ok
+    assert not of(take_back(leader), Answer)[0].ok
     leader.feed(order(leader, A, B, number=2))
     told = agree(leader, B, C)
     assert [(answer.id, answer.ok) for answer in of(told, Answer)] == [(2, True)]
@@ -443,7 +449,7 @@ def test_an_operator_who_waits_is_told_when_the_leader_steps_down():
     leader = agreed(rules_of(), B, C)
     leader.feed(order(leader, A, B))
     told = leader.wait(5000)  # Nobody acks any more.
-    assert of(told, Answer)[0].text.startswith("not known: ask `hadelect member list`")
+    assert of(told, Answer)[0].unknown
 
 
 def test_a_candidate_that_hears_of_another_list_stands_again_by_that_one():
@@ -499,19 +505,20 @@ def test_lists_may_differ_once_one_of_two_members_knows_the_agreed_one():
 def test_a_new_lease_that_no_disk_takes_is_given_up():
     leader = agreed(rules_of(), B, C)
     leader.feed(order(leader, A, B, C, lease_ms=Millis(2000)))
-    told = ()
-    while leader.state.leading.change:
-        told += leader.wait(200) + ack(leader, B) + ack(leader, C)
-    assert of(told, Answer)[0].text == f"not changed: no answer from {B} {C}"
+    assert of(take_back(leader), Answer)[0].text == f"not changed: no answer from {B} {C}"
 
 
 def test_a_lease_from_a_file_that_no_disk_takes_is_given_up_in_the_log():
     leader = agreed(rules_of(), B, C)
-    told = leader.hear(B, ProposesLease(Millis(2000), "its file has changed"))
-    while leader.state.leading.change:
-        told += leader.wait(200) + ack(leader, B) + ack(leader, C)
+    leader.hear(B, ProposesLease(Millis(2000), "its file has changed"))
+    told = take_back(leader)
     assert "not changed" in reasons(told)
     assert not of(told, Answer)
+
+
+def test_a_proposal_of_the_lease_in_force_changes_nothing():
+    leader = agreed(rules_of(), B, C)
+    assert not leader.hear(B, ProposesLease(leader.rules.lease_ms, "its file has changed"))
 
 
 def backup_of_a_pool_of_one():
@@ -559,13 +566,19 @@ def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
 def test_a_leader_with_an_outdated_list_yields_to_another_leader():
     """Its disk is a backup, and it was cut off when it started."""
     leader = agreed(rules_of(), B, C)
-    newer = config_of(A, B, C, term=129, number=7)
+    newer = config_of(A, B, C, term=64, number=7)
     leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, newer))
     assert leader.role() is Role.LEADER  # It may be an offer that came to nothing.
     told = leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.LEADER, newer))
     assert leader.role() is Role.PASSIVE
     assert "outdated list" in reasons(told)
     assert leader.state.record.config == newer
+
+
+def test_a_value_of_a_later_term_is_no_offer_of_an_earlier_leader():
+    leader = agreed(rules_of(), B, C)
+    leader.hear(B, OffersConfig(config_of(A, B, C, term=129, number=7)))
+    assert leader.role() is Role.PASSIVE
 
 
 def test_a_leader_that_is_new_itself_ends_the_change_before_the_next_one():

@@ -361,7 +361,7 @@ MISTAKES = (
           "a member in mode majority cannot lead alone: another one takes over. One with another controllee could lead at any moment: **nobody takes over while it is there**, and the log, `status` and `explain` of every member say so",
           HowLong.REPAIR, "correct its configuration, or stop it", "misfit_other_controllee_none"),
     Fault("rolling_change", "nothing: HAD_ARBITRATION is changed in a running pool, one member after the other, the leader last",
-          "never two: those that are changed elect nobody while a leader of the other mode is there",
+          "never two: those that are changed elect nobody until the others have confirmed the new mode, or are too few to lead",
           HowLong.REPAIR, "expect a gap: from none to majority the restart of the last member, from majority to none an election", "misfit_rolling_change"),
     Fault("other_list", "a member started with another HAD_LIST than the pool agreed on, its disk empty or not",
           "it goes by the agreed list, and warns; nobody moves",

@@ -103,8 +103,8 @@ def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=REMEDY):
         opened(tmp_path)
     assert path.read_bytes() == content
-    changed("election.record-3", path, format=99, readable_by=3, new="word")
-    assert opened(tmp_path).found.record == TIMED
+    changed("election.record-4", path, format=99, readable_by=3, new="word")
+    assert opened(tmp_path).found.record == replace(TIMED, mode="majority")
 
 
 @pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
@@ -114,6 +114,13 @@ def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, rec
     shutil.copy(sample, tmp_path / store.FILE)
     assert opened(tmp_path).found == Memory(VOTERS, BOOT, record)
     assert body_of(sample)["readable_by"] == number
+
+
+def test_a_sample_with_the_mode_opens_whole(tmp_path):
+    """0.2.0 can read it, too."""
+    shutil.copy(HERE / "election.record-4", tmp_path / store.FILE)
+    assert opened(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
+    assert body_of(HERE / "election.record-4")["readable_by"] == 3
 
 
 def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:

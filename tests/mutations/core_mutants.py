@@ -38,7 +38,7 @@ PROMISES = (
     Mutant(
         "votes while mute",
         "core/lease.py",
-        "    if now < state.mute_until or state.role is Role.PRE:\n",
+        "    if is_mute(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
         test("core/test_voter.py::test_a_mute_member_grants_nothing"),
@@ -46,7 +46,7 @@ PROMISES = (
     Mutant(
         "votes before it is ready",
         "core/lease.py",
-        "    if now < state.mute_until or state.role is Role.PRE:\n",
+        "    if is_mute(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.mute_until:\n",
         "something of an earlier life may still run here",
         test("core/test_voter.py::test_a_member_in_pre_grants_nothing"),
@@ -259,7 +259,7 @@ AUTHORITY = (
     Mutant(
         "an ack of a mute member names the leader",
         "core/voter.py",
-        "    if state.now < state.mute_until:\n",
+        "    if is_mute(rules, state, state.now):\n",
         "    if state.now < 0:\n",
         "it may have voted for a later candidate and forgotten it",
         test("core/test_voter.py::test_a_mute_members_ack_does_not_count"),
@@ -291,8 +291,8 @@ AUTHORITY = (
     Mutant(
         "the second write of a change hides the lease of the first",
         "core/pool_config.py",
-        "config=config, longest_lease_ms=owed)",
-        "config=config)",
+        "config=config, longest_lease_ms=owed,",
+        "config=config,",
         "acks wait for a slow disk: a reload ends the controllee (promise 2)",
         test("core/test_reload.py"),
     ),
@@ -724,7 +724,7 @@ HOLDS = (
     Mutant(
         "a hold begins without all voters",
         "core/pool_config.py",
-        "        needed += electors(own, before)\n",
+        "        needed += [name for name in electors(own, before) if name not in absent]\n",
         "        pass\n",
         "with one lost disk, a majority knows nothing of it",
         test("core/test_hold.py"),
@@ -780,8 +780,8 @@ HOLDS = (
     Mutant(
         "an outdated member gives a holder up",
         "core/hold.py",
-        "    return may_be_outdated(rules, state)\n",
-        '    return ""\n',
+        "    if leader_lives(state, state.now):\n",
+        '    return ""\n    if False:\n',
         "it overrules a later pause: two controllees",
         story("held_given_up_by_an_outdated_member"),
     ),
@@ -813,7 +813,7 @@ HOLDS = (
     Mutant(
         "after a boot, a paused holder asks nobody",
         "core/queries.py",
-        "        if not (rules.paused and rules.elects_itself and state.record.forgetful):\n",
+        "        if not (rules.elects_itself and state.record.forgetful):\n",
         "        if True:\n",
         "it was given up while it was off, and leads beside the others if it is cut off",
         test("core/test_hold.py::test_a_paused_holder_that_boots_asks_a_majority"),
@@ -832,7 +832,7 @@ LOCKS = (
     Mutant(
         "the lock is taken although its holder may still lead",
         "core/lock.py",
-        "self._now >= self._seen_at + promise_length(claim.lease_ms):",
+        "self._now >= self._seen_at + promise_length(self._lease_ms):",
         "self._now > self._seen_at:",
         "two members lead",
         test("core/test_lock.py::test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease"),
@@ -840,8 +840,8 @@ LOCKS = (
     Mutant(
         "an earlier rename counts as the one of this heartbeat",
         "core/lock.py",
-        "        last = max(self._used, self._claim.number)\n",
-        "        last = self._claim.number\n",
+        "        last = max(self._used, self._newest.number)\n",
+        "        last = self._newest.number\n",
         "the holder counts on more time than the others give it",
         test(
             "core/test_lock.py::test_an_earlier_rename_gives_no_time_to_a_later_heartbeat",
@@ -865,4 +865,89 @@ LOCKS = (
     ),
 )
 
-CORE = (*PROMISES, *RESTARTS, *AUTHORITY, *CANDIDATES, *ENDINGS, *MEMBERS, *HOLDS, *LOCKS)
+MISTAKES = (
+    Mutant(
+        "one file changes the mode",
+        "core/queries.py",
+        'state.record.mode in ("", rules.identity.arbitration.value)',
+        "bool(state)",
+        "leaders of two modes need no common voter",
+        story("operator01_one_file_in_mode_none"),
+    ),
+    Mutant(
+        "a mode is confirmed by a member that may go back",
+        "core/queries.py",
+        " and not said.other_mode",
+        "",
+        "it goes back to the old mode, which its disk still allows",
+        test("core/test_mode.py::test_all_must_confirm"),
+    ),
+    Mutant(
+        "a member forgets which lock is the pool's",
+        "core/lock.py",
+        "            yield from self._ask(Remember(message.standing.lock))\n",
+        "",
+        "it leads on a lock of its own after a reboot",
+        story("operator02_a_lock_of_its_own"),
+    ),
+    Mutant(
+        "an older copy of the lock is believed",
+        "core/lock.py",
+        "        return self._claim.number < self._newest.number\n",
+        "        return False\n",
+        "it says that nobody leads",
+        test("core/test_lock.py"),
+    ),
+    Mutant(
+        "a clone of the holder leads",
+        "core/queries.py",
+        "peer.misfit.double and is_recent",
+        "is_recent and False",
+        "it needs no votes",
+        test("core/test_hold_in_trouble.py"),
+    ),
+    Mutant(
+        "a restored holder does not wait for the others",
+        "core/queries.py",
+        'if now < asks_until(rules, state) else ""',
+        'if False else ""',
+        "its disable may have ended",
+        story("operator05_a_hold_that_has_ended"),
+    ),
+    Mutant(
+        "a holder that is alone writes a newer value",
+        "core/pool_config.py",
+        'voters) if rules.elects_itself else ""',
+        'voters) if False else ""',
+        "a disable that has ended wins against its end",
+        test("core/test_hold_in_trouble.py"),
+    ),
+    Mutant(
+        "a disable without a leader begins beside a scheduler",
+        "core/hold.py",
+        "    return said.controllee.state is ControlleeState.STOPPED\n",
+        "    return True\n",
+        "the last leader's scheduler cannot be killed",
+        test("core/test_hold_in_trouble.py"),
+    ),
+    Mutant(
+        "both halves may disable",
+        "core/hold.py",
+        "    if rules.voters[0] in absent:",
+        "    if False:",
+        "each side of a split runs a scheduler",
+        test("core/test_hold_in_trouble.py"),
+    ),
+)
+
+CORE = (
+    *PROMISES,
+    *RESTARTS,
+    *AUTHORITY,
+    *CANDIDATES,
+    *ENDINGS,
+    *MEMBERS,
+    *HOLDS,
+    *LOCKS,
+    *MISTAKES,
+)

@@ -154,8 +154,8 @@ MISFITS = (
     Mutant(
         "whoever comes last has the name",
         "runtime/net/peers.py",
-        "        if not isinstance(message, Hello) or message.life == self.life:\n",
-        "        if message:\n",
+        "        if hello.life == self.life:\n",
+        "        if hello:\n",
         "a second daemon under the leader's name cuts the leader off",
         test("runtime/net/test_peers.py::test_who_is_heard_keeps_its_name"),
     ),
@@ -170,8 +170,8 @@ MISFITS = (
     Mutant(
         "a majority does not mind a leader with another list",
         "core/queries.py",
-        "misfit.role is Role.LEADER and misfit.identity.voters != rules.voters\n",
-        "False\n",
+        "        return misfit.role is Role.LEADER\n",
+        "        return False\n",
         "half a change of the list makes two majorities",
         test("core/test_misfits.py::test_a_leader_with_another_list_might_lead_beside_us"),
     ),
@@ -260,8 +260,8 @@ MISFITS = (
     Mutant(
         "two leaders that refuse each other go on",
         "core/leader.py",
-        "    if ours == theirs or rules.counts_votes:\n",
-        "    if ours or theirs:\n",
+        "    if is_rival and yields_to(",
+        "    if not is_rival and yields_to(",
         "after a partition two schedulers run for ever",
         story("misfit_partition_heals"),
     ),

@@ -1,18 +1,21 @@
 """The lock of mode lock as files: made once, renamed by one, and never mistaken for another one."""
 
 import asyncio
+import contextlib
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from hadelect.config.load import load
 from hadelect.core.events import Event, PeerRefused, Received
 from hadelect.core.frozen import replace
-from hadelect.core.lock import Claim, Lock, Look, Read, Rename
+from hadelect.core.lock import Claim, Lock, Look, Read, Remember, Rename, Touch
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
 from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolSettings, Term
-from hadelect.runtime.lock_file import LockError, LockFiles, LockPort
+from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort
 
 A, B = Name("cm1:51450"), Name("[fe80::1%eth0]:51450")
 SAMPLES = Path(__file__).parents[1] / "formats"
@@ -23,14 +26,29 @@ CONFIG = PoolConfig(
 
 
 @pytest.fixture
-def member(tmp_path: Path) -> Callable[[str], LockFiles]:
-    """A member with a state directory of its own."""
+def member(tmp_path: Path) -> Callable[..., LockFiles]:
+    """A member with a state directory of its own; by default, the only one of its pool."""
 
-    def make(name: str) -> LockFiles:
+    def make(name: str, *sets: str, share: Path = tmp_path) -> LockFiles:
         (tmp_path / name).mkdir(exist_ok=True)
-        return LockFiles(tmp_path / "had.lock", tmp_path / name)
+        usual = ["HAD_LIST=127.0.0.1:1", "HAD_MEMBER=127.0.0.1:1", "HAD_ARBITRATION=lock"]
+        usual += [f"HAD_LOCK_FILE={share}/had.lock", f"HAD_STATE_DIR={tmp_path / name}"]
+        usual += ["NEGOTIATOR=/bin/true", "HAD_ALLOW_INSECURE=true"]
+        return LockFiles(share / "had.lock", load(Path(os.devnull), [*usual, *sets], {}))
 
     return make
+
+
+def head(member, number, **more):
+    """One of two machines."""
+    sets = ("HAD_LIST=10.0.0.1:1, 10.0.0.2:1", f"HAD_MEMBER=10.0.0.{number}:1")
+    return member(f"head{number}", *sets, **more)
+
+
+def finds_lock(files):
+    with contextlib.suppress(LockError):
+        return bool(files.carry_out(Look()))
+    return False
 
 
 def held(before: Claim, holder: Name) -> Claim:
@@ -40,7 +58,7 @@ def held(before: Claim, holder: Name) -> Claim:
 def test_members_share_one_lock_and_one_of_them_gets_it(member: Callable[[str], LockFiles]) -> None:
     one, other = member("one"), member("other")
     free = one.carry_out(Look())
-    assert free == other.carry_out(Look()) == Claim(1)
+    assert free == other.carry_out(Look()) == Claim(1, lock=free.lock)
     assert one.carry_out(Rename(free, held(free, B)))
     assert not other.carry_out(Rename(free, held(free, A)))
     assert other.carry_out(Look()) == held(free, B)
@@ -51,7 +69,7 @@ def test_a_stored_lock_opens(member, tmp_path, sample):
     shutil.copytree(SAMPLES / sample, tmp_path / "had.lock.d")
     files = member("one")
     claim = files.carry_out(Look())
-    assert claim == Claim(17, A, Term(64), Millis(3000), CONFIG.id)
+    assert claim == Claim(17, A, Term(64), Millis(3000), CONFIG.id, "id-74e47cd567478b2f")
     assert files.carry_out(Read(claim.config)) == CONFIG
 
 
@@ -73,14 +91,14 @@ def test_where_the_file_system_is_not_mounted_no_lock_is_made(
     """The member has used one before: without this, it would lead beside the others."""
     member("one").carry_out(Look())
     away = (tmp_path / "had.lock.d").rename(tmp_path / "away")
-    with pytest.raises(LockError, match="is its file system mounted"):
+    with pytest.raises(LockError, match="mount its file system"):
         member("one").carry_out(Look())
     member("new").carry_out(Look())  # It knows of none: but then this is another one.
-    with pytest.raises(LockError, match="not the lock that this member knows"):
+    with pytest.raises(LockError, match="not the pool's lock"):
         member("one").carry_out(Look())
     shutil.rmtree(tmp_path / "had.lock.d")
     away.rename(tmp_path / "had.lock.d")
-    assert member("one").carry_out(Look()) == Claim(1)
+    assert finds_lock(member("one"))
 
 
 def test_a_mount_point_of_fstab_with_nothing_mounted(
@@ -88,9 +106,76 @@ def test_a_mount_point_of_fstab_with_nothing_mounted(
 ) -> None:
     table = tmp_path / "fstab"
     table.write_text(f"# servers\nhead:/x {tmp_path} nfs defaults 0 0\n")
-    monkeypatch.setattr("hadelect.config.checks.FSTAB", table)
+    monkeypatch.setattr("hadelect.config.shared_place.FSTAB", table)
     with pytest.raises(LockError, match="is not mounted"):
         member("one").carry_out(Look())
+
+
+def test_the_first_member_makes_the_lock_when_it_sees_the_others_write_there(member, tmp_path):
+    first, second = head(member, 1), head(member, 2)
+    assert not any(finds_lock(first) for _ in range(3))
+    assert not any(finds_lock(second) for _ in range(3))
+    assert finds_lock(first)
+    assert finds_lock(second)
+    assert not list(tmp_path.glob(".had*"))
+
+
+def test_no_lock_is_made_in_a_bare_mount_point(member, tmp_path):
+    """Not by the file of another member either, which came with a copy of its disk."""
+    (tmp_path / "bare").mkdir()
+    assert not finds_lock(head(member, 2, share=tmp_path / "bare"))
+    first = head(member, 1, share=tmp_path / "bare")
+    for _ in range(3):
+        with pytest.raises(LockError, match="`hadelect lock create"):
+            first.carry_out(Look())
+
+
+def test_an_operator_makes_a_lock_that_is_gone(member, tmp_path):
+    files = member("one")
+    lost = files.carry_out(Look())
+    shutil.rmtree(files.directory)
+    assert not finds_lock(files)
+    LockDirectory(tmp_path / "had.lock", tmp_path / "one").create("the server burnt")
+    assert files.carry_out(Look()).lock != lost.lock
+
+
+def test_the_leaders_lock_is_the_pools_after_a_restart_too(member):
+    own = member("one").carry_out(Look())
+    member("one").carry_out(Remember("id-shared"))
+    assert not finds_lock(member("one"))
+    member("one").carry_out(Remember(own.lock))
+    assert finds_lock(member("one"))
+
+
+def test_a_backup_that_is_copied_over_the_lock_leaves_one_name(member):
+    files = member("one")
+    old = files.carry_out(Look())
+    name = next(files.directory.glob("lock-*"))
+    files.carry_out(Rename(old, held(old, A)))
+    name.touch()
+    assert files.carry_out(Look()).holder == A
+    assert not files.carry_out(Rename(old, held(old, B)))
+
+
+def test_a_directory_that_takes_no_writes(member):
+    files = member("one")
+    files.carry_out(Look())
+    files.carry_out(Touch())
+    assert not list(files.directory.glob("trial-*"))
+    (files.directory / "trial-127.0.0.1%3A1").mkdir()
+    with pytest.raises(LockError, match="takes no writes"):
+        files.carry_out(Touch())
+
+
+def test_where_the_state_is_not_mounted(member, tmp_path, monkeypatch):
+    (tmp_path / "elsewhere").mkdir()
+    assert not member("one").lacks_state()
+    assert not member("one", f"STATE_FILE={tmp_path}/elsewhere").lacks_state()
+    assert "is not there" in member("one", f"STATE_FILE={tmp_path}/jobs").lacks_state()
+    assert "is not there" in member("one", f"STATE_FILE={tmp_path}").lacks_state()
+    (tmp_path / "fstab").write_text(f"head:/x {tmp_path} nfs defaults 0 0\n")
+    monkeypatch.setattr("hadelect.config.shared_place.FSTAB", tmp_path / "fstab")
+    assert "is not mounted" in member("one").lacks_state()
 
 
 def test_a_directory_without_a_lock(member: Callable[[str], LockFiles]) -> None:
@@ -111,7 +196,7 @@ async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> 
     port.send(VoteRequest(Term(128), Millis(8), Millis(3000), "", None))
     failed = await heard.get()
     assert isinstance(failed, PeerRefused)
-    assert "is its file system mounted" in failed.because
+    assert "mount its file system" in failed.because
     files.directory.with_name("away").rename(files.directory)
     port.send(Resign(DeathProof(Term(64), A, ""), None, "it stops"))
     await asyncio.to_thread(port.close, 30)

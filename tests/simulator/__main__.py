@@ -19,6 +19,7 @@ from multiprocessing import get_context
 from hadelect.core.frozen import dataclass
 from tests.simulator import coverage
 from tests.simulator.limits import LIMITS
+from tests.simulator.operator_day import DONE, TYPED
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import KINDS, bad_day
 from tests.simulator.world import REAL_CORE, REPLICATING, Core
@@ -58,7 +59,9 @@ def main() -> int:
     parser.add_argument(
         "--replicates", action="store_true", help="all small pools replicate, not some of them"
     )
-    parser.add_argument("--kind", choices=[*KINDS, "brief"], default="", help="only such days")
+    parser.add_argument(
+        "--kind", choices=[*KINDS, "brief", "operator"], default="", help="only such days"
+    )
     options = parser.parse_args()
     core = REPLICATING if options.replicates else REAL_CORE
     if options.seed is not None:
@@ -98,7 +101,10 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     never = coverage.missing(totals) if len(seeds) >= coverage.ENOUGH and not kind else []
     if never:
         print(f"never happened in {len(seeds)} days: {', '.join(never)}")
-    return 1 if violations or never else 0
+    proves_little = 2 * totals[DONE] < totals[TYPED]
+    if proves_little:
+        print(f"only {totals[DONE]} of {totals[TYPED]} commands were done")
+    return 1 if violations or never or proves_little else 0
 
 
 def lived(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:

@@ -352,8 +352,9 @@ class Daemon(Sleeper):
         self.world.say(self.name, text.change(effect))
 
     def answer(self, effect: Answer) -> None:
-        verdict = "yes" if effect.ok else "refused"
-        self.world.say(self.name, f"answers command {effect.id}: {verdict}: {effect.text}")
+        self.world.answers[effect.id] = effect
+        verdict = "" if effect.unknown else "yes: " if effect.ok else "refused: "
+        self.world.say(self.name, f"answers command {effect.id}: {verdict}{effect.text}")
 
     def quit(self, effect: Quit) -> None:
         self.machine.daemon_quits(effect.code)

@@ -25,13 +25,17 @@ class Disk:
         self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Of each write.
         self._free_at = 0
         self.full = False
+        self.lock = ""  # Which one it takes for the pool's.
+
+    def copy_of(self, other: "Disk") -> None:
+        self._record, self._newest, self.lock = other.found()[0], False, other.lock
 
     def found(self) -> tuple[Record | None, bool]:
         """The record, and whether it is the newest one, written in this boot."""
         return self._record, self._newest and self._written_in == self._machine.boot
 
     def wipe(self) -> None:
-        self._record = None
+        self._record, self.lock = None, ""
         self._machine.world.referees.forgot(self._machine.name, None)
 
     def restore(self, age: int) -> None:

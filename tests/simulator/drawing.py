@@ -198,6 +198,12 @@ def draw_aimed_pool(dice: Random) -> tuple[Rules, ...]:
     return with_timings(rules, timings)
 
 
+def draw_operated_pool(dice: Random) -> tuple[Rules, ...]:
+    size, witnesses = dice.choice(((2, 0), (2, 0), (2, 1), (3, 0), (3, 0), (3, 0), (4, 0), (5, 0)))
+    pool = pool_of(size, witnesses, unfit_cooldown_ms=8000, restart_window_ms=60_000)
+    return with_timings(pool, [dice.choice(TIMINGS[:6])] * len(pool))
+
+
 def draw_brief_pool(dice: Random) -> tuple[Rules, ...]:
     """A small pool with a short lease and no margin."""
     arbitration = dice.choice((*[Arbitration.MAJORITY] * 4, Arbitration.NONE))

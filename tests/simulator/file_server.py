@@ -6,6 +6,7 @@ certain: a rename has one winner.
 """
 
 from collections.abc import Callable
+from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from hadelect.core.events import PeerRefused, Received
@@ -16,8 +17,10 @@ from hadelect.core.lock import (
     Lock,
     Look,
     Read,
+    Remember,
     Rename,
     Request,
+    Touch,
     Write,
     queued,
 )
@@ -32,10 +35,21 @@ if TYPE_CHECKING:
 OLD_MS = 60_000  # A name may be seen so late.
 
 
+class Mount(Enum):
+    """What a machine has at the place of the lock."""
+
+    RIGHT = "right"
+    MISSING = "missing"
+    READ_ONLY = "read-only"
+    OWN_LOCK = "own-lock"  # Somebody has made one in the bare mount point.
+
+
 class FileServer:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: "World", lock: str = "shared") -> None:
         self._world = world
-        self.claim = Claim(1)
+        self.claim = Claim(1, lock=lock)
+        self._mounts: dict[Name, Mount] = {}
+        self._own_locks: dict[Name, FileServer] = {}
         self._before: list[tuple[int, Claim]] = []  # Until when which name was there.
         self._configs: dict[ConfigId, PoolConfig] = {}
         self._known: dict[Name, int] = {}  # A machine never sees an older name than it saw before.
@@ -49,6 +63,26 @@ class FileServer:
 
     def heal(self) -> None:
         self._back_at.clear()
+        self._mounts.clear()
+
+    def config(self) -> PoolConfig | None:
+        return self._configs.get(self.claim.config)
+
+    def mount(self, name: Name, how: Mount) -> None:
+        self._world.say(name, f"has this mount: {how.value}")
+        self._mounts[name] = how
+        if how is Mount.OWN_LOCK:
+            self._own_locks[name] = FileServer(self._world, f"of {name}")
+
+    def restore(self, age: int) -> bool:
+        """The lock gets the name that it had so many renames ago."""
+        if not self._before:
+            return False
+        self.claim = self._before[-min(age, len(self._before))][1]
+        self._before, self._known = [], {}
+        self._world.say("", f"an older copy of the lock comes back: term {self.claim.term}")
+        self._world.referees.lock_restored()
+        return True
 
     def ask(self, machine: "Machine", request: Request, answered: Callable[[Any], None]) -> None:
         """A system call; its process waits for the answer."""
@@ -69,13 +103,31 @@ class FileServer:
             again = world.now + world.dice.randint(1, 100)
             world.at(again, self._serve, machine, boot, request, answered)
             return
-        answer = self._carry_out(machine.name, request)
+        answer = self._at_the_mount(machine, request)
         if world.faults.files_fail and world.dice.random() < world.faults.files_fail:
             is_rename = isinstance(request, Rename)
             answer = False if is_rename and world.dice.random() < 0.5 else OSError("timed out")
         world.at(world.now + self._trip(), answered, answer)
 
-    def _carry_out(self, name: Name, request: Request) -> Any:
+    def _at_the_mount(self, machine: "Machine", request: Request) -> Any:
+        """As `LockFiles` does it."""
+        name, disk = machine.name, machine.disk
+        mount = self._mounts.get(name, Mount.RIGHT)
+        if isinstance(request, Remember):
+            disk.lock = request.lock
+            return None
+        if mount is Mount.MISSING:
+            return OSError("it is not there")
+        if mount is Mount.READ_ONLY and isinstance(request, (Rename, Touch, Write)):
+            return OSError("it takes no writes")
+        server = self._own_locks[name] if mount is Mount.OWN_LOCK else self
+        if isinstance(request, Look):
+            disk.lock = disk.lock or server.claim.lock
+            if disk.lock != server.claim.lock:
+                return OSError("it is not the pool's lock")
+        return server.carry_out(name, request)
+
+    def carry_out(self, name: Name, request: Request) -> Any:
         world = self._world
         match request:
             case Look():
@@ -95,7 +147,7 @@ class FileServer:
                 return self._configs[id]
             case Write(config):
                 self._configs[config.id] = config
-                return None
+        return None
 
 
 class LockClient:

@@ -1,4 +1,4 @@
-"""The two limits of the README that a simulated day can reach: two schedulers run, as stated.
+"""The three limits of the README that a simulated day can reach: two schedulers run, as stated.
 
 The referees ask here only when they are about to stop a day. The report counts such days.
 
@@ -8,13 +8,15 @@ The referees ask here only when they are about to stop a day. The report counts 
 2. A split by losses, in mode none: a member wins while one lost packet has blocked its stream from
    the other leader for a whole lease, and no third member can tell it of that leader. Both may
    run until `resolve_ms` after the stream carries messages again. The day goes on.
+3. A forgotten hold: disks were lost or restored during a hold, and with the members that it began
+   without, these are a majority. In mode lock: the lock was restored, or had never got the hold.
 """
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Record
-from hadelect.core.vocabulary import Hold, Name, PoolConfig
+from hadelect.core.vocabulary import LOCK, Hold, Name, PoolConfig, Rules
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
@@ -23,7 +25,8 @@ if TYPE_CHECKING:
 
 OUTDATED_DISABLE = "limit: an outdated disable"
 SPLIT_BY_LOSSES = "limit: a split by losses"
-LIMITS = (OUTDATED_DISABLE, SPLIT_BY_LOSSES)
+FORGOTTEN_HOLD = "limit: a forgotten hold"
+LIMITS = (OUTDATED_DISABLE, SPLIT_BY_LOSSES, FORGOTTEN_HOLD)
 
 
 class LimitReached(Exception):
@@ -34,6 +37,8 @@ class Limits:
     def __init__(self, world: "World") -> None:
         self._world = world
         self._outdated: dict[Name, Hold] = {}  # What a backup has brought back to its holder.
+        self._absent: tuple[Name, ...] = ()  # The last hold began without them …
+        self._forgot: list[Name] = []  # … and these have lost their disks since.
         # Who won, and the leader that it could not hear -> when their stream works again.
         self._splits: dict[tuple[Name, Name], int] = {}
 
@@ -44,6 +49,7 @@ class Limits:
     ) -> None:
         """`backup`: None if it is empty now. `on_disks`: what all members had until now."""
         self._outdated.pop(name, None)
+        self.forgets_hold(name)
         config = backup.config if backup else None
         hold = config.hold if config else None
         if config is None or hold is None or hold.holder != name or hold.untouched:
@@ -66,6 +72,29 @@ class Limits:
         network = self._world.network
         others = daemon.rules.others
         return all(network.is_cut_since(daemon.name, other, daemon.booted_at) for other in others)
+
+    # -- a forgotten hold ------------------------------------------------------------------------
+
+    def hold_begins(self, absent: tuple[Name, ...]) -> None:
+        self._absent, self._forgot = absent, []
+
+    def forgets_hold(self, name: Name) -> None:
+        self._forgot.append(name)
+
+    def end_day_if_forgotten(self, rules: Rules | None) -> None:
+        """A second leader is elected beside one of these rules. Raises LimitReached for limit 3."""
+        if rules is None or rules.hold is None or not self._forgot:
+            return
+        if rules.uses_lock:
+            in_lock = self._world.files.config()
+            is_forgotten = LOCK in self._forgot or in_lock is None or in_lock.hold != rules.hold
+        else:
+            lacking = {*self._absent, *self._forgot} - {rules.hold.holder}
+            is_forgotten = 2 * len(lacking.intersection(rules.voters)) > len(rules.voters)
+        if is_forgotten:
+            self._world.counters[FORGOTTEN_HOLD] = 1
+            self._world.say("", FORGOTTEN_HOLD)
+            raise LimitReached
 
     # -- a split by losses -----------------------------------------------------------------------
 

@@ -232,6 +232,13 @@ class Machine:
         self.world.referees.wiped = True
         self.disk.restore(age)
 
+    def mend(self) -> None:
+        """Its disk takes writes, its program runs and ends, and no process is stopped."""
+        self.disk.full = False
+        self.unstick()
+        self.exec_failures = self.slow_quits = 0
+        self.resume()
+
     def unstick(self) -> None:
         """The kernel lets go of what hung in it: a SIGKILL that waited takes effect."""
         self.stuck_until = 0
@@ -248,6 +255,8 @@ class Machine:
         daemon = self.daemon
         if daemon is not None:
             self.world.say(self.name, f"command: {asked(command)}")
+            if isinstance(command, HoldPool) and command.hold and daemon.rules.hold is None:
+                self.world.referees.limits.hold_begins(command.absent)
             lost = isinstance(command, HoldPool) and command.lost is not None
             self.world.referees.vouched |= lost or isinstance(command, ForcePool)
             if not isinstance(command, Shutdown):

@@ -304,6 +304,11 @@ class Network:
             if to == link[1] and since + length_ms <= now < until
         }
 
+    def is_open(self, one: Name, other: Name) -> bool:
+        """Whether these two have a stream that carries messages."""
+        stream = self._streams.get((one, other))
+        return stream is not None and bool(stream.ends) and not self.is_cut(one, other)
+
     def is_whole(self, one: Name, other: Name) -> bool:
         return not self.is_cut(one, other)
 

@@ -10,7 +10,7 @@ Safety is judged at every change of a tree, a role or a disk:
 5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
 Stability: after `settle`, no leader changes and no tree ends unless the ledger names a cause.
-Two limits that the README states are exceptions to 1 and 2; they are counted (limits.py).
+Three limits that the README states are exceptions to 1 and 2; they are counted (limits.py).
 """
 
 from itertools import combinations
@@ -50,6 +50,7 @@ class Referees:
         self.causes = Causes(world, bound_ms(rules, world.faults))
         self.running: list[Init] = []  # Trees that count.
         self.wiped = False  # A state directory was lost: tokens may go backwards.
+        self._lock_was_restored = False
         self.vouched = False  # An operator said that members are gone for good.
         self.settled = False  # From now on stability is judged.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
@@ -108,7 +109,8 @@ class Referees:
         self._unmoved(f"the controllee of {init.name}, term {init.term}, ends: {init.ended_by}")
 
     def _check_token(self, init: "Init") -> None:
-        if not self.majority or (self.wiped and not self.slowest.uses_lock):
+        lock_knows = self.slowest.uses_lock and not self._lock_was_restored
+        if not self.majority or (self.wiped and not lock_knows):
             return
         won_by = self._won_by.get(init.term)
         if won_by and won_by.elects_itself and self.wiped:
@@ -141,6 +143,7 @@ class Referees:
             for tree in self.running:
                 owner = tree.owner
                 self.limits.end_day_if_outdated(owner.state.record.config if owner else None)
+                self.limits.end_day_if_forgotten(owner.rules if owner else None)
             who = ", ".join(f"{tree.name} (term {tree.term})" for tree in self.running)
             self.broken(f"two controllees run: {who}")
         self.world.counters["overlaps while parted"] += 1
@@ -199,6 +202,12 @@ class Referees:
         if claim.holder is not None:
             self._votes.setdefault(claim.term, {})[LOCK] = claim.holder
 
+    def lock_restored(self) -> None:
+        """The lock has forgotten terms, as a voter's disk may."""
+        self.wiped = self._lock_was_restored = True
+        self.causes.note("the lock is restored")
+        self.limits.forgets_hold(LOCK)
+
     def forgot(self, name: Name, backup: Record | None) -> None:
         """Its disk is empty, or a backup."""
         self.limits.disk_replaced(name, backup, self._configs.values())
@@ -211,8 +220,9 @@ class Referees:
         known = {config.id: config for config in self._configs.values() if config}
         for one, other in combinations([known[id_] for id_ in sorted(known)], 2):
             if len(self.world.names) <= MANY and self._could_part(one, other):
-                self.limits.end_day_if_outdated(one)
-                self.limits.end_day_if_outdated(other)
+                for config in (one, other):
+                    self.limits.end_day_if_outdated(config)
+                    self.limits.end_day_if_forgotten(with_config(self.slowest, config))
                 self.broken(f"{in_words(one)} and {in_words(other)} could both elect a leader")
 
     def _could_part(self, one: PoolConfig, other: PoolConfig) -> bool:

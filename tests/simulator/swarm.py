@@ -3,8 +3,8 @@
 Four kinds of day: `bad` (anything may happen; safety, then liveness), `aimed` (one promise after
 the other is attacked in its hardest moment: aimed.py), `harmless` (only what must move nothing:
 stability) and `last` (mode none: all but one member are lost; the last one leads).
-A fifth kind is lived only on demand: `brief` (a change of the agreed configuration, and some
-faults and further changes while it is under way).
+Two more kinds are lived only on demand: `brief` (a change of the agreed configuration, and some
+faults and further changes while it is under way) and `operator` (operator_day.py).
 """
 
 from collections.abc import Callable
@@ -26,6 +26,7 @@ from tests.simulator.drawing import (
     draw_faults,
     draw_harmless,
     draw_later,
+    draw_operated_pool,
     draw_pool,
     draw_timings,
     with_errands,
@@ -33,6 +34,7 @@ from tests.simulator.drawing import (
 )
 from tests.simulator.faults import Faults
 from tests.simulator.limits import LimitReached
+from tests.simulator.operator_day import OperatorDay, milder
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import ReplicaChaos, consent, restart_if_deleted
 from tests.simulator.replica_chaos import heal as heal_replication
@@ -70,6 +72,10 @@ def bad_day(
     if kind in ("bad", "harmless") and locks.random() < LOCKED:
         rules, faults = with_lock(locks, rules, faults, kindly=kind == "harmless")
     replica = draw_replication(Random(f"replication of {seed}"), rules, kind, core.replicates)
+    if kind == "operator":
+        if locks.random() < 1 / 2:
+            rules, faults = with_lock(locks, rules, faults, kindly=False)
+        faults, replica = replace(milder(faults), restore=locks.choice((0, 1))), None
     if replica is not None:
         rules = replicated(rules, replica)
     world = World(rules, dice.randrange(2**32), faults, core)
@@ -93,6 +99,9 @@ def bad_day(
 def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
     if kind == "aimed":
         return draw_aimed_pool(dice), draw_aimed_faults(dice)
+    if kind == "operator":
+        rules = draw_operated_pool(dice)
+        return rules, draw_faults(dice, rules)
     if kind == "brief":
         return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
@@ -114,6 +123,8 @@ def live_through(world: World, dice: Random, kind: str) -> None:
     faults = world.faults
     if kind == "aimed":
         return be_aimed_at(world, dice)
+    if kind == "operator":
+        return be_operated(world, dice)
     if kind == "harmless":
         world.faults = replace(faults, loss=0.0, disk_stall=0.0)
         liveness(world)
@@ -141,6 +152,20 @@ def be_aimed_at(world: World, dice: Random) -> None:
         liveness(world, calm_ms=0)
 
 
+def be_operated(world: World, dice: Random) -> None:
+    faults, day = world.faults, OperatorDay(world, dice)
+    heal(world)
+    liveness(world, calm_ms=0)
+    world.faults, world.referees.settled = faults, False  # His referees judge what moves.
+    day.work_in_trouble()
+    day.work_at_rest()
+    day.mistakes.undo_all()
+    heal(world)
+    day.follow_status([])
+    day.work_at_rest()
+    day.follow_status(day.burn_some())
+
+
 def live_briefly(world: World, dice: Random) -> None:
     for machine in world.machines.values():
         machine.power_on()
@@ -164,10 +189,7 @@ def heal(world: World) -> None:
     world.referees.causes.note("everything is healed")
     for name in world.names:
         machine = world.machines[name]
-        machine.disk.full = False
-        machine.unstick()
-        machine.exec_failures = machine.slow_quits = 0
-        machine.resume()
+        machine.mend()
         machine.power_on()
         machine.start_service()
 

@@ -1,4 +1,4 @@
-"""The referees accept the two stated limits, and nothing that only looks like them."""
+"""The referees accept the stated limits, and nothing that only looks like them."""
 
 from collections import Counter
 
@@ -11,7 +11,13 @@ from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules
 from tests.simulator import coverage
 from tests.simulator.faults import Faults
-from tests.simulator.limits import LIMITS, OUTDATED_DISABLE, SPLIT_BY_LOSSES, LimitReached
+from tests.simulator.limits import (
+    FORGOTTEN_HOLD,
+    LIMITS,
+    OUTDATED_DISABLE,
+    SPLIT_BY_LOSSES,
+    LimitReached,
+)
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import agreed
 from tests.simulator.test_referees import SETTLE_MS, stubborn
@@ -64,7 +70,7 @@ def test_an_outdated_disable_is_a_limit(size: int) -> None:
     script = after_a_hold(size=size)
     restore_the_hold(script)
     with pytest.raises(LimitReached):
-        obey(script, "cut cm1; power-on cm1; run 6s")
+        obey(script, "cut cm1; power-on cm1; run 20s")
     assert script.world.counters[OUTDATED_DISABLE] == 1
 
 
@@ -82,7 +88,7 @@ def test_a_holder_that_could_have_heard_is_no_limit(start: str) -> None:
     restore_the_hold(script)
     script.world.core = deaf("cm1")
     with pytest.raises(BrokenPromise, match=TWO_LEADERS):
-        obey(script, f"{start}; run 6s")
+        obey(script, f"{start}; run 20s")
 
 
 def test_an_outdated_pause_is_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,7 +98,7 @@ def test_an_outdated_pause_is_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Rules, "paused", property(lambda _: False))
     script.machine("cm1").rules = replace(script.machine("cm1").rules)  # Computes `paused` anew.
     with pytest.raises(BrokenPromise, match=TWO_LEADERS):
-        obey(script, "cut cm1; power-on cm1; run 6s")
+        obey(script, "cut cm1; power-on cm1; run 20s")
 
 
 def test_a_disable_that_is_in_force_is_no_limit() -> None:
@@ -100,7 +106,31 @@ def test_a_disable_that_is_in_force_is_no_limit() -> None:
     script = Script()
     obey(script, "pool 3; run 3s; hold cm1 disable; run 2s; power-off cm1")
     restore_the_hold(script)
-    obey(script, "cut cm1; power-on cm1; run 6s")
+    obey(script, "cut cm1; power-on cm1; run 20s")
+    with pytest.raises(BrokenPromise, match="two controllees run"):
+        script.machine("cm2").supervisor.init.start(65, Millis(10**9))
+
+
+# -- a forgotten hold ----------------------------------------------------------------------------
+
+
+def reinstalled(names: str) -> Script:
+    script = Script()
+    obey(script, "pool 3; run 3s; hold cm1 disable; run 2s; cut cm1")
+    obey(script, f"power-off {names}; wipe {names}; power-on {names}")
+    return script
+
+
+def test_a_hold_that_most_disks_have_forgotten_is_a_limit() -> None:
+    script = reinstalled("cm2 cm3")
+    with pytest.raises(LimitReached):
+        obey(script, "run 20s")
+    assert script.world.counters[FORGOTTEN_HOLD] == 1
+
+
+def test_a_hold_that_one_disk_has_forgotten_is_no_limit() -> None:
+    script = reinstalled("cm2")
+    obey(script, "run 20s")
     with pytest.raises(BrokenPromise, match="two controllees run"):
         script.machine("cm2").supervisor.init.start(65, Millis(10**9))
 

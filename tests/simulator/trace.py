@@ -9,6 +9,7 @@ import argparse
 import difflib
 import sys
 from collections.abc import Callable, Iterator
+from functools import cached_property
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -29,10 +30,13 @@ from hadelect.core.vocabulary import NO_CONFIG, Arbitration, CommandKind, Hold, 
 from tests.simulator import accidents
 from tests.simulator.configuring import UnknownCommand, configured, millis
 from tests.simulator.faults import Faults
+from tests.simulator.file_server import Mount
 from tests.simulator.machine import Machine
+from tests.simulator.mistakes import Clone
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
 from tests.simulator.swarm import views
+from tests.simulator.terminal import Operator
 from tests.simulator.world import World, pool_of
 
 RULE = "----"
@@ -54,6 +58,10 @@ class Script:
         if self._world is None:
             raise UnknownCommand("the first command must be `pool`")
         return self._world
+
+    @cached_property
+    def operator(self) -> Operator:
+        return Operator(self.world, self.world.dice)
 
     def obey(self, line: str) -> list[str]:
         """Carry out one command; returns what was said meanwhile."""
@@ -291,7 +299,29 @@ class Script:
         self.world.files.leaves(names, self.world.now + millis(words[0]))
         self.world.say("", f"the file server does not answer {' '.join(names)}")
 
+    def mount(self, words: list[str]) -> None:
+        """`mount MEMBER right|missing|read-only|own-lock`."""
+        self.world.files.mount(self.machine(words[0]).name, Mount(words[1]))
+
+    def older_lock(self, words: list[str]) -> None:
+        """`older-lock RENAMES`: a backup of the lock's directory comes back."""
+        self.world.files.restore(int(words[0]))
+
     # -- operators -------------------------------------------------------------------------------
+
+    def on(self, words: list[str]) -> None:
+        """`on MEMBER status|COMMAND… [--dry-run]`: typed there; time passes until the answer."""
+        at, *typed = words
+        if typed == ["status"]:
+            for line in self.operator.status(self.machine(at).name):
+                self.world.say(at, line)
+            return
+        command = [word for word in typed if word != "--dry-run"]
+        verdict = self.operator.types(self.machine(at).name, command, dry_run=command != typed)
+        self.world.say(at, verdict.value)
+
+    def clone(self, words: list[str]) -> None:
+        Clone(self.machine(words[0]))
 
     def handover(self, words: list[str]) -> None:
         """`handover LEADER [to MEMBER] [force]`."""
@@ -392,6 +422,10 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.drop_notices,
         Script.network,
         Script.files_hang,
+        Script.mount,
+        Script.older_lock,
+        Script.on,
+        Script.clone,
         Script.handover,
         Script.drain,
         Script.undrain,

@@ -14,7 +14,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from hadelect.core import member
-from hadelect.core.effects import Record
+from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Event
 from hadelect.core.frozen import dataclass
 from hadelect.core.state import Decision, State
@@ -70,6 +70,7 @@ class World:
         self.tell: Callable[[str], None] | None = None  # Hears every line as it is said.
         self.steps = 0
         self.log: list[str] = []
+        self.answers: dict[int, Answer] = {}  # To operators, by the number of the command.
         self.counters: Counter[str] = Counter()
         self._queue: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._count = 0

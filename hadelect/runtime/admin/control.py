@@ -12,6 +12,7 @@ import grpc.aio
 
 from hadelect.config.errors import Refused, printable
 from hadelect.config.values import address
+from hadelect.core.effects import Answer
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.pool_config import force_refusal
@@ -19,7 +20,7 @@ from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon
 from hadelect.core.resign import MOST_SAID
 from hadelect.core.state import PeerView, State
-from hadelect.core.text import held, stranger
+from hadelect.core.text import held, not_known, stranger
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Hold, Millis, Name, Role, Rules, Term
 from hadelect.pb.control_pb2 import (
@@ -183,7 +184,6 @@ MAX_REASON = 500
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
 REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
-NOT_KNOWN = "not known: ask `hadelect member list`"  # The core begins its answer so, too.
 HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
 
 
@@ -275,11 +275,14 @@ class Commands:
         state = self._driver.state
         if request.lost or state.role is Role.LEADER:
             return await self._hold(request)
-        if state.leader is None or not leads_or_follows(state, self._driver.now):
+        to = state.leader if leads_or_follows(state, self._driver.now) else None
+        to = to or Name(request.holder)  # Without a leader, that member begins it.
+        if not to or not self._rules.is_voter:
             lost = held_in_words(self._rules, state, self._driver.now)
             return self._reply(False, lost or self._no_leader())
-        forwarded = OperateRequest(hold=request)
-        return await self._forward(state.leader, forwarded, self._deps.patience())
+        if to == self.me:
+            return await self._hold(request)
+        return await self._forward_to(to, OperateRequest(hold=request))
 
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
@@ -347,12 +350,12 @@ class Commands:
                     await self._daemons(Name(request.to) if request.to else None, wait)
                 answer = await self._driver.ask(event, request.operator[:MAX_REASON])
                 if not answer.ok or request.dry_run:
-                    return self._reply(answer.ok, answer.text)
+                    return self._answered(answer)
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
         except TimeoutError:
             return self._late(wait)
         moved = state.leader != self._rules.me and request.to in {"", state.leader}
-        return self._reply(moved, f"{state.leader} leads term {state.term}")
+        return self._reply(moved, f"{state.leader} leads term {state.term}", late=not moved)
 
     async def _daemons(self, to: Name | None, wait: float) -> None:
         """Before a planned move, wait for a replication daemon that has just been restarted.
@@ -379,7 +382,7 @@ class Commands:
                 answer = await self._driver.ask(event, request.operator[:MAX_REASON])
         except TimeoutError:
             return self._late(patience)
-        return self._reply(answer.ok, answer.text)
+        return self._answered(answer)
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
         """What was repaired may be the configuration: it is read first."""
@@ -391,7 +394,7 @@ class Commands:
                 False, f"its configuration has a mistake: {'; '.join(read.problems)}"
             )
         answer = await self._driver.ask(lambda number: Retry(number, because), operator)
-        return self._reply(answer.ok, answer.text)
+        return self._answered(answer)
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
         """Reply when the controllee runs again, or when this member gives up its place."""
@@ -401,14 +404,14 @@ class Commands:
             async with asyncio.timeout(wait):
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
-                    return self._reply(answer.ok, answer.text)
+                    return self._answered(answer)
                 state = await self._driver.until(restarted)
         except TimeoutError:
             return self._late(wait)
         name = self._rules.identity.controllee
         if state.leading is None or state.leaving:
             why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
-            return self._reply(False, f"{name} does not run on {self.me} again: {why}")
+            return self._reply(False, f"{name} does not run on {self.me} again: {why}", late=True)
         return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
@@ -436,7 +439,7 @@ class Commands:
             return self._reply(False, str(refused))
         except TimeoutError:
             return self._late(patience)
-        return self._reply(answer.ok, answer.text, late=answer.text.startswith(NOT_KNOWN))
+        return self._answered(answer)
 
     def _try_force(self, asked: ForcePool) -> CommandReply:
         state = replace(self._driver.state, now=self._driver.now)
@@ -450,21 +453,21 @@ class Commands:
         wanted = None
         if request.begin:
             until = now + request.seconds if request.seconds else 0
-            wanted = Hold(self._rules.me, request.untouched, because[:MOST_SAID], now, until)
+            holder = Name(request.holder or self.me)
+            wanted = Hold(holder, request.untouched, because[:MOST_SAID], now, until)
         lost = Name(request.lost) if request.lost else None
+        options = (lost, tuple(map(Name, request.absent)), request.dry_run)
         try:
             async with asyncio.timeout(patience):
                 answer = await self._driver.ask(
-                    lambda number: HoldPool(number, wanted, because, lost),
+                    lambda number: HoldPool(number, wanted, because, *options),
                     request.operator[:MAX_REASON],
                 )
         except TimeoutError:
             return self._late(patience)
-        if not answer.ok or lost:
-            return self._reply(answer.ok, answer.text)
-        await self._wait_until_all_know(
-            AGREE_SECONDS
-        )  # So that they may take over, or lead, at once.
+        if not answer.ok or lost or request.dry_run:
+            return self._answered(answer)
+        await self._wait_until_all_know(AGREE_SECONDS)  # So that they may lead at once.
         silent = self._silent()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
         done = held(wanted) if wanted else "others may lead again"
@@ -538,10 +541,9 @@ class Commands:
         state = self._driver.state
         config = state.record.config
         assert config is not None
-        others = [
-            peer for peer in state.peers if peer.standing and peer.standing.config == config.id
-        ]
-        lease.remedy = f"agreed by {len(others) + 1} of {len(config.now.voters)}"
+        said = [peer.standing for peer in state.peers if peer.name in config.now.voters]
+        others = sum(one is not None and one.config == config.id for one in said)
+        lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
     # --- forwarding ----------------------------------------------------------------------------
 
@@ -558,9 +560,9 @@ class Commands:
                 )
                 reply: CommandReply = await call(request, timeout=wait + FORWARD_SLACK)
         except (grpc.aio.AioRpcError, Unresolvable) as error:
-            changes = request.HasField("change_members") and not request.change_members.dry_run
-            if changes and _may_have_arrived(error):  # The next leader may finish the change.
-                text = f"{NOT_KNOWN} ({to} did not answer: {reason(error)})"
+            command = getattr(request, request.WhichOneof("command"))
+            if not getattr(command, "dry_run", False) and _may_have_arrived(error):
+                text = not_known(f"{to} did not answer ({reason(error)})")
                 return self._reply(False, text, late=True)
             return self._reply(False, f"{to} could not be asked: {reason(error)}")
         return reply
@@ -568,6 +570,9 @@ class Commands:
     def _wait(self, request: HandoverRequest | RestartRequest) -> float:
         asked = request.wait_seconds
         return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
+
+    def _answered(self, answer: Answer) -> CommandReply:
+        return self._reply(answer.ok, answer.text, late=answer.unknown)
 
     def _late(self, waited: float) -> CommandReply:
         return self._reply(

@@ -6,6 +6,7 @@ Law: pure functions of one status: nothing here asks, waits or prints.
 from dataclasses import dataclass
 from enum import IntEnum
 
+from hadelect.core.text import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
@@ -13,10 +14,6 @@ UNREACHABLE = "UNREACHABLE"
 LEADER = "LEADER"
 RUNNING = "running"
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
-BRING_BACK = (
-    "start the members that are off, or repair their network; if most are gone for good:"
-    " `hadelect member force --reason …`"
-)
 
 
 class Verdict(IntEnum):
@@ -46,18 +43,19 @@ def judge_pool(view: StatusReply) -> Health:
     if not view.answered_by:
         line = f"NOBODY ANSWERED: none of {len(view.members)} members"
         return Health(Verdict.NO_ANSWER, line, ())
+    if not found and view.leader:
+        line = f"{view.leader} leads in term {view.term}, but is not reachable from here"
+        return Health(Verdict.DEGRADED, line, tuple(_faults(view, None)))
     if not found:
         reached = sum(row.reachable for row in view.members)
         line = f"NO LEADER: {reached} of {len(view.members)} members are reachable"
-        remedy = []
         if needed := _needed_for_majority(view):
             line += f", and {needed} must be"
-            remedy = [BRING_BACK]
         elif reached and not any(map(_could_lead, view.members)):
             line += ", and none of them may lead"
-        return Health(Verdict.NO_LEADER, line, (*remedy, *_faults(view, None)))
+        return Health(Verdict.NO_LEADER, line, (*_ways_out(view), *_faults(view, None)))
     if len(found) > 1:
-        named = " and ".join(f"{row.member} (term {row.term})" for row in found)
+        named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
         line = f"{len(found)} LEADERS: {named}"
         return Health(Verdict.NO_LEADER, line, tuple(_faults(view, None)))
     leader = found[0]
@@ -67,11 +65,11 @@ def judge_pool(view: StatusReply) -> Health:
 
 
 def leaders(view: StatusReply) -> list[MemberStatus]:
-    """Every reachable member that leads, or that the answering member follows as its leader."""
+    """Every member that says that it leads, or that the answering one reaches and follows."""
     return [
         row
         for row in view.members
-        if row.reachable and (row.role == LEADER or row.member == view.leader)
+        if row.role == LEADER or (row.reachable and row.member == view.leader)
     ]
 
 
@@ -87,6 +85,23 @@ def still_unfit(view: StatusReply, member: str) -> list[str]:
     rows = (row for row in view.members if row.member == member and not view.HasField("paused"))
     unfit = (row for row in rows if row.unfit_because and not row.witness)
     return [f"{member} is not fit{_reason(row)}" for row in unfit]
+
+
+def _ways_out(view: StatusReply) -> list[str]:
+    """What brings a leader back, besides what the faults of single members say."""
+    silent = [row.member for row in view.members if not row.reachable]
+    living = [row for row in view.members if row.reachable and not row.witness]
+    start = "start the members that are off, or repair their network"
+    if _needed_for_majority(view) or not living:
+        if len(silent) == len(view.members) or living:
+            return [f"{start}; if they are gone for good: {force_without(silent)}"]
+        return [start]
+    is_held = view.HasField("paused") and not view.agreed.changing
+    needs_lock = view.arbitration == Arbitration.LOCK.value and view.HasField("agreed")
+    if needs_lock and not (is_held or silent or any(map(_could_lead, living))):
+        on = view.paused.holder or living[0].member
+        return [f"if the file server stays away: `hadelect disable --on {on} --reason …`"]
+    return []
 
 
 def _needed_for_majority(view: StatusReply) -> int:
@@ -110,14 +125,14 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
     faults = []
     if leader is not None and leader.controllee.state != RUNNING:
         faults.append(_controllee_text(leader) + _how_it_starts(view, leader))
-    if paused := view.HasField("paused"):
+    if view.HasField("paused"):
         faults.append("nobody takes over")
     if leader is not None and leader.replica.problem:  # A warning says which problem.
         faults.append(f"the state of {leader.member} goes nowhere")
     faults += _broken_links(view)
     for row in view.members:
         fault = _fault(row, leader)
-        if fault and not (paused and row.reachable and not row.fit):
+        if fault and not (row.reachable and not row.fit and is_held_back(view, row)):
             faults.append(fault)
     return faults + [f"{member}: {text}" for member, text in state_warnings(view)]
 

@@ -18,9 +18,11 @@ from hadelect.core.queries import (
     copy_now,
     copy_of,
     failures_left,
+    is_mute,
     lag_in_words,
     leader_lives,
     leads,
+    misfit_leaders,
     reached,
     reaches,
     seconds,
@@ -84,6 +86,8 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
     rows[rules.me] = _own_row(facts, state, now)
+    for name in misfit_leaders(rules, state, now) if leader else ():
+        rows[name].role = Role.LEADER.value
     return StatusReply(
         pool=rules.identity.pool,
         leader=leader or "",
@@ -107,7 +111,8 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     words = f"{held(known)} since {stamp_of(known.since)}{until}: {known.because}"
     holder = known.holder
     if rules.holds or leader_lives(state, now):
-        return f"{words}; `{end_of(known)}` ends this"
+        is_near = rules.holds or holder in reached(rules, state, now)
+        return f"{words}; `{end_of(known)}`{'' if is_near else f' on {holder}'} ends this"
     if holder in reached(rules, state, now):
         return f"{words}; {holder} does not lead yet: `hadelect explain {holder}` says why"
     if known.until:  # The others wait a fifth longer than the holder.
@@ -190,7 +195,7 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
     row.unready_because = "" if state.role is Role.LEADER else state.fitness.unready
     row.term = state.term
     row.last_heard_seconds = 0.0
-    row.mute = now < state.mute_until
+    row.mute = is_mute(rules, state, now)
     row.leader = state.leader or "" if leads_or_follows(state, now) else ""
     row.hears.extend(reached(rules, state, now))
     row.controllee.CopyFrom(_controllee(rules, state.controllee))

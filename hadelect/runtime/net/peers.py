@@ -20,7 +20,7 @@ Law 5: if heartbeats stay away on a stream, a second connection is tried beside 
        have forgotten the first one, and after a cut link TCP waits for a long time. A stream that
        is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
 Law 6: two processes that use one name at the same time run on two machines. The one that is heard
-       stays connected; the other one is refused.
+       stays connected; the other one is refused, and is told so.
 Law 7: no peer can fill the log. A connection that soon ends is retried later and later, and log
        lines about peers are rate-limited.
 """
@@ -29,7 +29,7 @@ import asyncio
 import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack
-from typing import Any
+from typing import Any, NoReturn
 
 import grpc
 import grpc.aio
@@ -249,18 +249,23 @@ class Link:
             shown = ", ".join(sorted(names)) or "nobody"
             raise HandshakeRefused(self.name, f"its certificate is for {shown}")
 
-    async def keep_out_others(self, message: Message, address: str) -> None:
-        """Refuse a second process that calls under this peer's name. Raises HandshakeRefused."""
-        if not isinstance(message, Hello) or message.life == self.life:
-            return
+    async def is_double(self, hello: Hello) -> bool:
+        """Whether a second process calls under this peer's name, while the first one is heard."""
+        if hello.life == self.life:
+            return False
         try:
             async with asyncio.timeout(LAST_WORDS):
                 await self.wanted.wait()
         except TimeoutError:
-            where = f"at {self.address} (heard) and at {address} (refused)"
-            why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
-            self._double, self._double_at = why, boottime_ms()
-            raise HandshakeRefused(self.name, why) from None
+            return True
+        return False
+
+    def refuse_double(self, address: str) -> NoReturn:
+        """Raises HandshakeRefused."""
+        where = f"at {self.address} (heard) and at {address} (refused)"
+        why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
+        self._double, self._double_at = why, boottime_ms()
+        raise HandshakeRefused(self.name, why)
 
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
@@ -476,10 +481,13 @@ class Peers:
         Raises StreamEnded, ProtocolError, HandshakeRefused.
         """
         opened = self._local.wire.decode(await transport.read(context))
-        if isinstance(opened.message, Hello):
-            await self._handshake.send_hello(context)
-        if link := self._links.get(opened.sender):
+        link, hello, is_double = self._links.get(opened.sender), opened.message, False
+        if isinstance(hello, Hello):
+            is_double = link is not None and await link.is_double(hello)
+            await self._handshake.send_hello(context, double=is_double)
+        if link is not None:
             link.check_certificate(context)
-            await link.keep_out_others(opened.message, address)
+            if is_double:
+                link.refuse_double(address)
         self._handshake.judge(opened, address)
         return opened

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from hadelect.core.events import Event, PeerRefused
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, Hello, Message, Report
 from hadelect.core.text import misfit, stranger
 from hadelect.core.vocabulary import Name, Rules, public_name
@@ -81,9 +82,10 @@ class Handshake:
         self._reported: dict[Name, str] = {}  # The last reason for each name that HAD_LIST lacks.
         self._report_seldom = RateLimited(self._report_unlisted)
 
-    async def send_hello(self, stream: Any) -> None:
-        """Raises StreamEnded."""
-        await transport.write(stream, self._local.wire.encode(self._local.hello()))
+    async def send_hello(self, stream: Any, *, double: bool = False) -> None:
+        """`double`: we hear another process of that peer's name. Raises StreamEnded."""
+        hello = replace(self._local.hello(), double=double)
+        await transport.write(stream, self._local.wire.encode(hello))
 
     def judge(self, opened: Opened, address: str) -> Hello:
         """Return the Hello of a peer that may take part. Raises HandshakeRefused, ProtocolError.
@@ -126,6 +128,8 @@ class Handshake:
             if hello.life == self._local.hello().life:
                 return f"{address} leads back to this very daemon; correct HAD_LIST or the resolver"
             return f"another HAD runs under my name at {address}; stop one of the two"
+        if hello.double:
+            return "it hears another HAD under my name; stop the one that is a copy"
         if differs := misfit(self._local.hello(), hello):
             return differs
         digest = identity_digest(hello.identity)

@@ -371,6 +371,7 @@ def put_hello(message: core.Hello) -> pb.Hello:
         config=put_pool_config(message.config) if message.config else None,
         agrees=message.agrees,
         replication=message.replication,
+        double=message.double,
     )
 
 
@@ -486,6 +487,8 @@ def put_standing(said: core.PeerState) -> pb.Standing:
         config=put_config_id(said.config) if said.config != NO_CONFIG else None,
         drained_because=put_words(said.drained_because),
         unready_because=put_words(said.unready_because),
+        other_mode=said.other_mode,
+        lock=said.lock,
     )
 
 
@@ -600,6 +603,7 @@ def take_hello(said: pb.Hello) -> core.Hello:
         take_pool_config(said.config) if said.HasField("config") else None,
         said.agrees,
         take_daemon(said.replication),
+        said.double,
     )
 
 
@@ -746,6 +750,8 @@ def said_of_itself(data: bytes) -> core.PeerState:
         config=take_config_id(said.config),
         drained_because=words(said.drained_because, "drained_because"),
         unready_because=words(said.unready_because, "unready_because"),
+        other_mode=said.other_mode,
+        lock=text(said.lock, "lock", least=0),
     )
 
 

@@ -21,7 +21,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.admin.health import BRING_BACK, hold_warning, judge_pool
+from hadelect.runtime.admin.health import hold_warning, judge_pool
 from hadelect.runtime.admin.status import (
     Facts,
     explain_reply,
@@ -288,7 +288,8 @@ def test_probes_that_fail_within_the_start_grace() -> None:
 def test_the_text_page_gives_advice() -> None:
     """That of `hadelect status`, below all other lines."""
     lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
-    assert lines.index(f"also: {BRING_BACK}") > lines.index(f"warning: {FACTS.warnings[0]}")
+    advice = next(line for line in lines if line.startswith("also: start the members"))
+    assert lines.index(advice) > lines.index(f"warning: {FACTS.warnings[0]}")
 
 
 def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:

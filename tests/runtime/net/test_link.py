@@ -82,8 +82,9 @@ async def test_a_double_is_in_the_status_while_it_tries(monkeypatch: pytest.Monk
     link = new_link()
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
+    assert await link.is_double(Hello(IDENTITY, "0.1.0", "theirs"))
     with pytest.raises(HandshakeRefused) as refused:
-        await link.keep_out_others(Hello(IDENTITY, "0.1.0", "theirs"), "10.0.0.9")
+        link.refuse_double("10.0.0.9")
     assert "at 10.0.0.2 (heard) and at 10.0.0.9 (refused)" in refused.value.because
     assert list(link.warnings(Millis(18_000))) == [refused.value.because]
     now = Millis(19_000)

@@ -1,0 +1,177 @@
+"""`hadelect pause`, `resume`, `disable`, `enable`: one member keeps the scheduler for a while.
+
+A pause is for work on the scheduler, its configuration or the network: nothing is started, stopped
+or moved. `disable` is HTCondor's DisableHAD: one member runs the scheduler, even after a reboot.
+"""
+
+import re
+
+import click
+
+from hadelect.cli.admin import (
+    ORDER_SECONDS,
+    after_move,
+    dry_run_option,
+    if_interrupted,
+    move,
+    order,
+    send,
+)
+from hadelect.cli.client import entry_of, send_here
+from hadelect.cli.options import UNITS, ConfigSource, reason_option
+from hadelect.cli.targets import pool_to_change
+from hadelect.config.model import PoolView
+from hadelect.pb.control_pb2 import (
+    CommandReply,
+    HandoverRequest,
+    HoldRequest,
+    StatusReply,
+    StatusRequest,
+)
+
+STATUS_SECONDS = 10.0
+WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would take a dry run for the command itself.
+
+
+class Length(click.ParamType[int]):
+    """`2h` in seconds."""
+
+    name = "LENGTH"
+
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        found = re.fullmatch(r"(\d+)([smhdw])", value.strip().lower())
+        if not found or not 0 < int(found[1]) * UNITS[found[2]] <= UNITS["w"] * 52:
+            self.fail(f"{value!r} is no length; write 90s, 30m, 2h or 1d", param, ctx)
+        return int(found[1]) * UNITS[found[2]]
+
+
+absent_option = click.option(
+    "--lost", multiple=True, metavar="MEMBER", help="Begin without it: it is off. May be repeated."
+)
+lost_option = click.option(
+    "--lost", metavar="MEMBER", default="", help="It has the scheduler, and is dead."
+)
+
+
+@click.command()
+@click.option("--for", "seconds", type=Length(), help="It ends then by itself: 2h, 30m.")
+@absent_option
+@dry_run_option
+@reason_option(required=True)
+@order
+async def pause(
+    source: ConfigSource, seconds: int | None, lost: tuple[str, ...], dry_run: bool, reason: str
+) -> CommandReply:
+    """Leave the scheduler alone: it is not restarted, probed or moved until `hadelect resume`.
+
+    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD
+    restarts. The pause begins only when all members and witnesses have it, but for those of --lost.
+
+    If the leader's machine dies, nobody takes over until `hadelect resume --lost MEMBER`; with
+    --for, the others also end the pause by themselves after 1.2 times its length.
+    """
+    pool = pool_to_change(source)
+    request = HoldRequest(begin=True, untouched=True, seconds=seconds, dry_run=dry_run)
+    request.reason = reason
+    request.absent.extend([await entry_of(pool, name) for name in lost])
+    return await _hold(pool, request)
+
+
+@click.command()
+@click.option("--on", metavar="MEMBER", default="", help="Which one.  [default: the leader]")
+@absent_option
+@dry_run_option
+@reason_option(required=True)
+@order
+async def disable(
+    source: ConfigSource, on: str, lost: tuple[str, ...], dry_run: bool, reason: str
+) -> CommandReply:
+    """Run the scheduler on one member, without high availability, until `hadelect enable`.
+
+    That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
+    This begins only when all members and witnesses have it, but for those of --lost. With --on it
+    needs no leader: while the file server of the lock is gone, or half of the voters are.
+    """
+    pool = pool_to_change(source)
+    request = HoldRequest(begin=True, holder=await entry_of(pool, on), dry_run=dry_run)
+    request.reason = reason
+    request.absent.extend([await entry_of(pool, name) for name in lost])
+    status = await _status(pool)
+    if request.holder and status.leader not in ("", request.holder):
+        return await _disable_elsewhere(pool, status, request)
+    return await _hold(pool, request)
+
+
+async def _disable_elsewhere(
+    pool: PoolView, status: StatusReply, request: HoldRequest
+) -> CommandReply:
+    """Ask whether the hold could begin, hand over, then begin it."""
+    to, trial = request.holder, HoldRequest()
+    trial.CopyFrom(request)
+    trial.dry_run = True
+    if request.dry_run or not _too_old(status):
+        possible = await _hold(pool, trial)
+        if not possible.ok:
+            return possible
+    handover = HandoverRequest(
+        to=to, reason=request.reason, wait_seconds=ORDER_SECONDS, dry_run=request.dry_run
+    )
+    with if_interrupted(f"the scheduler may move to {to}, but high availability is not disabled"):
+        moved = await move(pool, handover)
+    if not moved.ok:
+        moved.text += "; high availability is not disabled"
+        return moved
+    if request.dry_run:
+        moved.text += ", then disable high availability"
+        return moved
+    return after_move(await _hold(pool, request), to)
+
+
+@click.command()
+@lost_option
+@dry_run_option
+@reason_option()
+@order
+async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
+    """End a pause: a scheduler that was stopped starts again, and others may take over.
+
+    If the machine that keeps it is dead, type on another one: hadelect resume --lost MEMBER. Make
+    sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
+    without that, after 1.2 times its length.
+    """
+    return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
+
+
+@click.command()
+@lost_option
+@dry_run_option
+@reason_option()
+@order
+async def enable(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
+    """High availability again: the scheduler goes on where it runs, and others may take over."""
+    return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
+
+
+async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> CommandReply:
+    request = HoldRequest(lost=await entry_of(pool, lost), reason=reason, dry_run=dry_run)
+    return await _hold(pool, request)
+
+
+async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
+    if (request.dry_run or request.absent) and (old := _too_old(await _status(pool))):
+        return CommandReply(ok=False, text=f"{old}: upgrade it first")
+    reply = await send(pool, request)
+    reply.paused = ""  # The answer says it.
+    return reply
+
+
+async def _status(pool: PoolView) -> StatusReply:
+    """By the member on this machine. Raises Failure."""
+    status: StatusReply = await send_here(pool.control_socket, StatusRequest(), STATUS_SECONDS)
+    return status
+
+
+def _too_old(status: StatusReply) -> str:
+    """The members that know neither --dry-run nor --lost here, in words."""
+    old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
+    return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

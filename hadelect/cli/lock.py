@@ -1,0 +1,58 @@
+"""`hadelect lock create`: make the lock of mode lock, where the members cannot do it themselves."""
+
+import asyncio
+from pathlib import Path
+
+import click
+
+from hadelect.cli.admin import operator, order
+from hadelect.cli.client import ask
+from hadelect.cli.options import ConfigSource, reason_option
+from hadelect.cli.targets import pool_to_change
+from hadelect.config.model import PoolView
+from hadelect.config.shared_place import is_private, unmounted
+from hadelect.pb.control_pb2 import CommandReply
+from hadelect.runtime.lock_file import LockDirectory
+
+
+@click.group()
+def lock() -> None:
+    """The lock of HAD_ARBITRATION = lock."""
+
+
+@lock.command()
+@click.option("--exported", is_flag=True, help="It is a local disk, which the others mount.")
+@reason_option()
+@order
+async def create(source: ConfigSource, exported: bool, reason: str) -> CommandReply:
+    """Make the lock at HAD_LOCK_FILE, or let this member use the one that is there.
+
+    For a first start while another member is off, and for a lock that is gone for good. Make sure
+    that the shared file system is mounted here, and that no other member runs a scheduler.
+    """
+    pool = pool_to_change(source)
+    if pool.lock_file is None:
+        return CommandReply(ok=False, text="this pool has no lock: HAD_ARBITRATION is not lock")
+    if refusal := await _refusal(pool, pool.lock_file, exported=exported):
+        return CommandReply(ok=False, text=refusal)
+    directory = LockDirectory(pool.lock_file, pool.state_dir)
+    try:
+        await asyncio.to_thread(directory.create, f"{reason or 'no reason given'} ({operator()})")
+    except OSError as error:
+        return CommandReply(ok=False, text=str(error))
+    text = f"this member uses {directory.path}; the others learn that when it leads"
+    return CommandReply(ok=True, text=text)
+
+
+async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
+    if mount := unmounted(lock_file):
+        return f"{mount} is not mounted: mount it"
+    if not exported and (kind := is_private(lock_file, pool.members)):
+        return (
+            f"{lock_file.parent} is on a disk of this machine ({kind}): mount the shared file"
+            " system; add --exported only if the others mount this disk"
+        )
+    replies = (await ask(pool)).replies
+    if leader := next((reply.leader for reply in replies if reply.leader), ""):
+        return f"{leader} leads, so the pool has a lock: mount its file system here"
+    return ""

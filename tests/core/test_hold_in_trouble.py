@@ -1,0 +1,243 @@
+"""`pause` and `disable` while a machine or the file server is gone; and holds that have ended."""
+
+import pytest
+
+from hadelect.core.effects import Answer, Record, Start
+from hadelect.core.events import (
+    ChangePool,
+    ControlleeChanged,
+    ForcePool,
+    HoldPool,
+    PeerRefused,
+    Persisted,
+    PersistFailed,
+    SupervisorReady,
+)
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Controllee, Hello, HoldsConfig, OffersConfig, Report
+from hadelect.core.vocabulary import LOCK, LONGEST_LEASE_MS, Arbitration, ControlleeState, Role
+from tests.core.member import A, B, C, D, Member, ack, of, rules_of, standing, with_peer
+from tests.core.test_hold import DISABLE, MINUTE, PAUSE, held_by, holding, refused
+from tests.core.test_pool_config import agree, agreed, config_of
+
+
+def without_c(rules=None):
+    leader = agreed(rules or rules_of(), B, C)
+    for _ in range(8):
+        leader.wait(500)
+        ack(leader, B)
+    return leader
+
+
+def answer_in(told):
+    (answer,) = of(told, Answer)
+    return answer
+
+
+# --- --lost and --dry-run ---
+
+
+@pytest.mark.parametrize("hold", [PAUSE, DISABLE, MINUTE])
+def test_a_hold_begins_without_a_lost_member(hold):
+    leader = without_c()
+    assert f"add --lost {C}" in refused(leader, HoldPool(1, hold, "why"))
+    leader.feed(HoldPool(2, hold, "why", absent=(C,)))
+    assert answer_in(agree(leader, B)).ok
+    leader.wait(LONGEST_LEASE_MS)
+    assert leader.role() is Role.LEADER
+
+
+def test_who_cannot_be_called_lost():
+    leader = without_c()
+    assert "is heard" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B, C)))
+    assert "is no member" in refused(leader, HoldPool(1, PAUSE, "why", absent=(D,)))
+    leader = without_c(rules_of(arbitration=Arbitration.NONE))
+    assert "in mode none" in refused(leader, HoldPool(1, PAUSE, "why", absent=(C,)))
+    assert "member remove" in refused(leader, HoldPool(1, PAUSE, "why"))
+
+
+def test_in_mode_lock_the_lock_must_say_it():
+    leader = agreed(rules_of(A, Arbitration.LOCK, (A, B)), LOCK)
+    assert answer_in(leader.feed(HoldPool(1, PAUSE, "why", absent=(B,), dry_run=True))).ok
+    leader.state = with_peer(leader.state, replace(leader.state.peer(LOCK), gone=True))
+    assert "mount it" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B,)))
+
+
+def test_a_dry_run_judges_for_the_next_leader_and_changes_nothing():
+    leader, on_b = agreed(rules_of(), B, C), replace(DISABLE, holder=B)
+    before = leader.state
+    assert answer_in(leader.feed(HoldPool(1, on_b, "why", dry_run=True))).ok
+    assert leader.state == before
+    assert f"leads, not {B}" in refused(leader, HoldPool(1, on_b, "why"))
+    ack(leader, B, hears=(A,))
+    assert f"{C} does not answer" in refused(leader, HoldPool(1, on_b, "why", dry_run=True))
+
+
+def test_a_disk_that_fails_meanwhile_is_the_answer():
+    leader = holding(DISABLE)
+    leader.feed(HoldPool(2, None, "done"))
+    answer = answer_in(leader.feed(PersistFailed(9, "No space left on device")))
+    assert (answer.unknown, "No space left" in answer.text) == (True, True)
+    other = agreed(rules_of(), B, C)
+    other.feed(PersistFailed(9, "No space left on device"))
+    change = ChangePool(3, (A, B), (), "why", other.state.record.config.id)
+    assert "No space" in refused(other, change)
+
+
+# --- Without a leader ---
+
+
+def leaderless(mode=Arbitration.LOCK, members=(A, B), me=A):
+    record = Record(config=config_of(*members), clean=True)
+    member = Member(rules_of(me, mode, members), record)
+    member.wait(2 * LONGEST_LEASE_MS)
+    return member
+
+
+def confirms(member, name, **said):
+    known = member.state.record.config.id
+    told = member.feed(Persisted(member.state.record.serial))
+    told += member.hear(name, HoldsConfig(known))
+    return told + member.hear(name, Report(standing(config=known, hears=(A,), **said)))
+
+
+def begun():
+    member = leaderless()
+    member.hear(B, Report(standing()))
+    assert not of(member.feed(HoldPool(1, DISABLE, "the server burnt")), Answer)
+    return member
+
+
+def leads_soon(member):
+    member.wait(1500)
+    member.feed(Persisted(member.state.record.serial))
+    return member.role() is Role.LEADER
+
+
+def test_disable_needs_no_lock_if_all_members_have_it():
+    member = begun()
+    assert not leads_soon(member)
+    assert answer_in(confirms(member, B)).ok
+    assert leads_soon(member)
+
+
+def test_it_is_taken_back_if_a_scheduler_is_left_there():
+    member = begun()
+    dying = Controllee(state=ControlleeState.STOP_FAILED)
+    told = confirms(member, B, controllee=dying) + member.wait(7000)
+    assert answer_in(told).unknown
+    assert member.state.record.config.hold is None
+
+
+def test_it_ends_if_a_leader_was_elected_meanwhile():
+    member = begun()
+    assert "already" in refused(member, HoldPool(2, DISABLE, "again"))
+    assert answer_in(member.hear(B, OffersConfig(config_of(A, B, term=6401)))).unknown
+
+
+def test_it_begins_again_after_a_crash_between_its_steps():
+    member = Member(rules_of(A, Arbitration.LOCK, (A, B)), begun().state.record)
+    member.hear(B, Report(standing()))
+    member.feed(HoldPool(2, DISABLE, "again"))
+    assert answer_in(confirms(member, B)).ok
+
+
+def test_what_is_refused_without_the_lock():
+    member, order = leaderless(), HoldPool(1, DISABLE, "why")
+    assert "bring the file server back" in refused(member, order)
+    assert "--lost is not possible" in refused(member, replace(order, absent=(B,)))
+    assert "does not lead" in refused(member, HoldPool(1, PAUSE, "why"))
+    member.hear(B, Report(standing(Role.PRE)))
+    assert "may still follow a leader" in refused(member, order)
+    member.hear(B, Report(standing()))
+    member.feed(PeerRefused(LOCK, "it is not there", lacks_state="/pbs is not mounted"))
+    assert "/pbs is not mounted" in refused(member, order)
+    member.hear(LOCK, Report(standing()))
+    assert "a leader can be elected" in refused(member, order)
+    assert "no leader yet" in refused(Member(rules_of()), order)
+
+
+def test_one_half_of_the_voters_may_disable_and_the_other_may_not():
+    first, second = (leaderless(Arbitration.MAJORITY, me=me) for me in (A, B))
+    assert answer_in(first.feed(HoldPool(1, DISABLE, "why", absent=(B,))) + confirms(first, B)).ok
+    order = HoldPool(1, replace(DISABLE, holder=B), "why", absent=(A,))
+    assert f"only the half with {A}" in refused(second, order)
+
+
+def test_lost_members_that_might_lead():
+    order = HoldPool(1, DISABLE, "why", absent=(B, C))
+    assert "are a majority" in refused(leaderless(Arbitration.MAJORITY, (A, B, C)), order)
+    member = leaderless(Arbitration.MAJORITY)
+    member.hear(B, Report(standing()))
+    member.wait(5000)
+    assert "ask again in 10 s" in refused(member, replace(order, absent=(B,)))
+
+
+def test_a_holder_starts_nothing_where_the_state_is_not_mounted():
+    member = begun()
+    confirms(member, B)
+    assert leads_soon(member)
+    member.feed(PeerRefused(LOCK, "it is not there", lacks_state="/pbs is not mounted"))
+    ended = ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
+    assert not of(member.feed(ended) + member.wait(5000), Start)
+    assert of(member.hear(LOCK, Report(standing())) + member.wait(1000), Start)
+
+
+# --- A hold that has ended ---
+
+
+def outdated_holder():
+    member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C)), current=False)
+    member.wait(LONGEST_LEASE_MS)
+    assert leads_soon(member)
+    return member
+
+
+def test_a_holder_that_is_alone_writes_nothing_newer_than_the_end_of_its_hold():
+    member, ended = outdated_holder(), config_of(A, B, C, number=5)
+    assert "too few members answer" in refused(member, HoldPool(1, None, "why"))
+    reordered = ChangePool(2, (A, C, B), (), "why", member.state.record.config.id)
+    refused(member, reordered)
+    member.hear(B, Hello(member.rules.identity, "1", "its life", Role.PASSIVE, ended))
+    assert (member.role(), member.state.record.config) == (Role.PASSIVE, ended)
+
+
+def test_nor_does_it_finish_a_change_that_was_interrupted():
+    config = held_by(DISABLE, A, B, C)
+    config = replace(config, before=held_by(DISABLE, A, C, B).now)
+    member = Member(rules_of(), Record(config=config, clean=True))
+    member.wait(3000)
+    assert leads_soon(member)
+    assert (member.state.leading.offer, member.state.record.config) == (None, config)
+
+
+def test_a_holder_that_is_refused_as_a_double_runs_nothing():
+    member = outdated_holder()
+    refusal = PeerRefused(
+        B, "it hears another", Hello(member.rules.identity, "1", "x", double=True)
+    )
+    member.feed(refusal)
+    member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED, asked=True))
+    member.feed(SupervisorReady("ab" * 32))
+    for _ in range(10):
+        member.feed(refusal)
+        assert not leads_soon(member)
+    member.hear(B, Report(standing()))  # The other one may not know yet that it is refused now.
+    assert not leads_soon(member)
+    member.wait(4000)
+    assert leads_soon(member)
+
+
+# --- A machine that was removed ---
+
+
+@pytest.mark.parametrize("mode", Arbitration)
+def test_a_removed_machine_goes_on_when_all_members_are_gone(mode):
+    member = Member(rules_of(C, mode), Record(config=config_of(A, B), clean=True))
+    member.wait(2 * LONGEST_LEASE_MS)
+    assert f"type this on {B}" in refused(member, ForcePool(1, (A,), "burnt"))
+    if mode is Arbitration.LOCK:
+        assert "HAD_LOCK_FILE must answer" in refused(member, ForcePool(1, (A, B), "burnt"))
+        member.hear(LOCK, Report(standing()))
+    assert answer_in(member.feed(ForcePool(1, (A, B), "burnt"))).ok
+    assert member.state.record.config.now.members == (C,)

@@ -1,0 +1,146 @@
+"""A day with a tired operator, and the two referees that judge his commands.
+
+1. A refused command has touched no scheduler, and its dry run gave the same verdict.
+2. Once the faults have ended, typing what `status` says brings a scheduler back, also if some
+   machines are gone for good.
+"""
+
+from random import Random
+
+from hadelect.core.frozen import replace
+from hadelect.core.pool_config import id_of
+from hadelect.core.vocabulary import Name
+from tests.simulator.chaos import Chaos
+from tests.simulator.faults import Faults
+from tests.simulator.init import Init
+from tests.simulator.mistakes import Mistakes
+from tests.simulator.terminal import Operator, Verdict
+from tests.simulator.world import World
+
+TYPED, DONE = "commands typed", "commands done"
+JUDGED = "refusals that touched nothing"
+WAYS_OUT = "commands from status that worked"
+REST_MS = 40_000  # After so long, who reboots is back and no longer mute.
+WAY_OUT_MS = 120_000
+
+
+class OperatorDay:
+    def __init__(self, world: World, dice: Random) -> None:
+        self.world = world
+        self.dice = dice
+        self.operator = Operator(world, dice)
+        self.mistakes = Mistakes(world, dice)
+
+    def _living(self) -> list[Name]:
+        return [name for name, one in self.world.machines.items() if one.daemon is not None]
+
+    def _terminal(self) -> Name | None:
+        """Mostly that of a member."""
+        daemons = [self.world.machines[name].daemon for name in self._living()]
+        members = [one.name for one in daemons if one and one.rules.is_voter]
+        names = members if members and self.dice.random() < 0.95 else self._living()
+        return self.dice.choice(names) if names else None
+
+    def _type(self, at: Name, words: list[str]) -> Verdict:
+        verdict = self.operator.types(at, words)
+        self.world.counters[TYPED] += 1
+        self.world.counters[DONE] += verdict is Verdict.DONE
+        return verdict
+
+    def _idea(self, at: Name) -> list[str]:
+        return self.operator.idea(at, changes_members=self.mistakes.wrong_file is None)
+
+    def work_in_trouble(self) -> None:
+        """Commands and mistakes, while other things go wrong."""
+        world, dice = self.world, self.dice
+        until = world.now + dice.randint(10_000, 40_000)
+        Chaos(world, until)
+        while world.now < until:
+            if dice.random() < 0.2:
+                self.mistakes.make_one()
+            elif at := self._terminal():
+                self._type(at, self._idea(at))
+            world.run_for(dice.choice((10, 1000, 3000, 6000)))
+
+    def work_at_rest(self) -> None:
+        """What is off or not mounted stays so, but nothing more happens: referee 1."""
+        world = self.world
+        world.faults = Faults()
+        world.heal()
+        for machine in world.machines.values():
+            machine.mend()
+        world.run_for(REST_MS)
+        for _ in range(4):
+            before = self._trees()
+            world.run_for(2 * world.referees.slowest.lease_ms)
+            at = self._terminal()
+            if at is not None and self._trees() == before and not self._is_timed():
+                self._judge(at, self._idea(at), before)
+
+    def _trees(self) -> list[Init]:
+        return [tree for tree in self.world.referees.running if not tree.killed]
+
+    def _is_timed(self) -> bool:
+        """Whether a pause may run out at any moment."""
+        daemons = [machine.daemon for machine in self.world.machines.values()]
+        return any(one and one.rules.hold and one.rules.hold.until for one in daemons)
+
+    def _judge(self, at: Name, words: list[str], before: list[Init]) -> None:
+        promised = self.operator.types(at, words, dry_run=True)
+        verdict, command = self._type(at, words), " ".join(words)
+        if verdict is not promised:
+            said = f"its dry run was {promised.value}"
+            self.world.referees.broken(f"`{command}` is {verdict.value}, but {said}")
+        if verdict is Verdict.REFUSED:
+            self.world.run_for(1000)
+            if self._trees() != before:
+                self.world.referees.broken(f"`{command}` was refused, and touched a controllee")
+            self.world.counters[JUDGED] += 1
+
+    def burn_some(self) -> list[Name]:
+        """They are gone for good. One machine is left that can run the scheduler."""
+        world = self.world
+        configs = [one.daemon.state.record.config for one in world.machines.values() if one.daemon]
+        newest = max(configs, key=id_of)
+        assert newest is not None
+        survivor = self.dice.choice([n for n in world.names if not world.machines[n].rules.witness])
+        is_member = survivor in newest.now.members
+        burnt = [
+            name
+            for name in world.names
+            if name != survivor and (not is_member or self.dice.random() < 0.5)
+        ]
+        for name in burnt:
+            world.machines[name].power_off()
+        return burnt
+
+    def follow_status(self, burnt: list[Name]) -> None:
+        """On one machine, until a scheduler runs: referee 2."""
+        world, began = self.world, self.world.now
+        world.run_for(5000)
+        at = self._where_it_can_run()
+        while not self._trees():
+            if world.now > began + WAY_OUT_MS:
+                told = "\n".join(self.operator.status(at))
+                world.referees.broken(f"no way out on {at}:\n{told}")
+            for words in self.operator.advice(at):
+                if self._is_true(words, burnt) and not self._trees():
+                    world.counters[WAYS_OUT] += self.operator.types(at, words) is Verdict.DONE
+            world.run_for(3000)
+
+    def _where_it_can_run(self) -> Name:
+        daemons = [one.daemon for one in self.world.machines.values() if one.daemon]
+        members = [one.name for one in daemons if one.name in one.rules.identity.members]
+        return self.dice.choice(members or self._living())
+
+    def _is_true(self, words: list[str], burnt: list[Name]) -> bool:
+        """He vouches only for machines that are gone, and types no command that only shows."""
+        lost = [words[n + 1] for n, word in enumerate(words) if word == "--lost"]
+        helps = words[0] in {"resume", "enable", "undrain", "retry"} or words[1:2] == ["force"]
+        return helps and all(name in burnt for name in lost)
+
+
+def milder(faults: Faults) -> Faults:
+    """His commands shall mostly find a pool, and he types them all himself."""
+    own = replace(faults, hold=0, members=0, handover=0, reload=0, drain=0)
+    return replace(own, gap_ms=(500, 12_000), wipe=0, files_late=False)

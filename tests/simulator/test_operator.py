@@ -1,0 +1,58 @@
+"""Days with a tired operator; and that their referees can fail."""
+
+import pytest
+
+from hadelect.core import member
+from hadelect.core.effects import Answer, End
+from hadelect.core.events import HoldPool
+from hadelect.core.frozen import replace
+from hadelect.core.state import Decision
+from tests.seeds import few_first
+from tests.simulator import terminal
+from tests.simulator.operator_day import DONE, TYPED
+from tests.simulator.referees import BrokenPromise
+from tests.simulator.swarm import bad_day
+from tests.simulator.world import Core
+
+
+@pytest.mark.parametrize("seed", few_first(range(100), 6))
+def test_a_day_with_an_operator(seed):
+    bad_day(seed, kind="operator")
+
+
+@pytest.mark.full
+def test_most_of_his_commands_are_done():
+    days = [bad_day(seed, kind="operator").counters for seed in range(100, 160)]
+    assert 2 * sum(day[DONE] for day in days) >= sum(day[TYPED] for day in days)
+
+
+def live_some_days(core):
+    for seed in range(20):
+        bad_day(seed, core, kind="operator")
+
+
+def test_a_refusal_that_ends_the_scheduler_is_found():
+    def step(rules, state, event, now):
+        if isinstance(event, HoldPool) and state.leading:
+            ends = () if event.dry_run else (End(state.term, "a bug"),)
+            return Decision(replace(state, now=now), (Answer(event.id, False, "no"), *ends))
+        return member.step(rules, state, event, now)
+
+    with pytest.raises(BrokenPromise, match="was refused, and touched"):
+        live_some_days(Core(step=step))
+
+
+def test_a_dry_run_that_promises_too_much_is_found():
+    def step(rules, state, event, now):
+        if isinstance(event, HoldPool):
+            return Decision(replace(state, now=now), (Answer(event.id, event.dry_run, "so"),))
+        return member.step(rules, state, event, now)
+
+    with pytest.raises(BrokenPromise, match="but its dry run was done"):
+        live_some_days(Core(step=step))
+
+
+def test_a_status_without_advice_is_found(monkeypatch):
+    monkeypatch.setattr(terminal.Operator, "status", lambda *_: ["NO LEADER"])
+    with pytest.raises(BrokenPromise, match="no way out"):
+        live_some_days(Core())
