@@ -7,7 +7,7 @@ import pytest
 
 from tests.e2e import disks, lan
 from tests.e2e.judge import TwoSchedulers
-from tests.e2e.lab import LAB, STORY, Lab, Pool
+from tests.e2e.lab import LABS, STORY, Lab, Pool
 from tests.e2e.replicas import Replicas
 
 STORIES = Path(__file__).parent
@@ -51,13 +51,12 @@ def mode(request: pytest.FixtureRequest) -> str:
 @pytest.fixture
 def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[Pool], Lab]]:
     """Builds this test's lab; nothing is started in it yet."""
-    built: list[Lab] = []
+    built = request.node.stash.setdefault(LABS, [])
 
     def make(pool: Pool) -> Lab:
         lab = Lab(tmp_path / f"lab{len(built)}", pool)
         built.append(lab)
         request.node.stash[STORY] = lab.story
-        request.node.stash[LAB] = lab
         return lab
 
     yield make
@@ -95,11 +94,11 @@ def pytest_runtest_makereport(
     whatever it was that failed, end the run: nothing else matters then.
     """
     report = yield
-    if call.when == "call" and call.excinfo is not None:
+    if call.excinfo is not None and report.failed:
         if story := item.stash.get(STORY, None):
             report.sections.append(("the story", story()))
-        lab = item.stash.get(LAB, None)
-        if call.excinfo.errisinstance(TwoSchedulers) or (lab and lab.broke_its_promise()):
+        broken = any(lab.broke_its_promise() for lab in item.stash.get(LABS, []))
+        if call.excinfo.errisinstance(TwoSchedulers) or broken:
             report.user_properties.append((TWO, "yes"))
             item.session.shouldfail = f"two schedulers at once: {item.nodeid}"
     return report

@@ -26,7 +26,7 @@ SCHEDULER = Path(__file__).with_name("scheduler.py")
 REMAINING = "hadelect_lease_remaining_seconds"
 T = TypeVar("T")
 STORY = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
-LAB = pytest.StashKey["Lab"]()  # Where it happened.
+LABS = pytest.StashKey[list["Lab"]]()  # Where it happened.
 # What a busy machine may add to what a fault costs, in seconds.
 PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "10"))
 # What it may add to the start of ten processes at once, before a wait is given up.
@@ -253,7 +253,7 @@ class Lab:
 
     def broke_its_promise(self) -> bool:
         """Two at once, where no partition excuses it."""
-        return self.pool.mode == "majority" and bool(self.journal.verdict().overlaps)
+        return self.pool.mode != "none" and bool(self.journal.verdict().overlaps)
 
     def story(self) -> str:
         logs = (f"--- {host} ---\n{host.tail()}" for host in self.hosts)

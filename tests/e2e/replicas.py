@@ -213,9 +213,9 @@ class Replicas:
         return host.replication
 
     def lose_live(self, *hosts: Host) -> None:
-        """The live files of a host that is down are gone."""
+        """The live files are gone at once: a scheduler may be writing new ones."""
         for host in hosts:
-            shutil.rmtree(self.state(host))
+            shutil.rmtree(self.state(host).rename(self.state(host).with_name("lost")))
 
     def lose_all(self, *hosts: Host) -> None:
         """All that a host keeps of the state, but for what it remembers about it."""

@@ -131,9 +131,10 @@ def test_another_key_is_no_member(replicated: Replicated, mode: str) -> None:
     pool.keyed(right)
     stranger = pool.lab.hosts[2]
     pool.key(stranger).write_bytes(wrong)
-    pool.start_all()
+    pool.start_all(*pool.lab.hosts[:2])  # Else it may be elected first, on a busy machine.
     # A start waits for the word of all daemons, and a little for one that is not there.
     pool.current(*pool.lab.hosts[:2], within=pool.lab.pool.bound + 5)
+    pool.start_all(stranger)
     leader = pool.lab.calm(*pool.lab.hosts[:2])
     before = pool.lab.ran()
     said = "has another key; make REPLICATION_KEY_FILE the same"
