@@ -1,0 +1,45 @@
+"""A file system that all hosts of a lab share: each has a link to it, which may lead elsewhere."""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.e2e.host import Host
+from tests.e2e.lab import Lab
+from tests.e2e.lan import run
+from tests.mounting import bound
+
+
+class Share:
+    def __init__(self, lab: Lab, **more: object) -> None:
+        self.path = lab.journal.path.with_name("share")
+        self.lock = self.path / "had.lock.d"
+        self.path.mkdir()
+        for host in lab.hosts:
+            self.mount(host)
+            settings = {name: str(value).format(home=host.home) for name, value in more.items()}
+            lock_file = host.home / "shared/had.lock"
+            host.configure({**lab.settings(host), "HAD_LOCK_FILE": lock_file, **settings})
+
+    def mount(self, host: Host) -> None:
+        _link(host, self.path)
+
+    def unmount(self, host: Host) -> None:
+        """The bare mount point is left."""
+        (host.home / "bare").mkdir(exist_ok=True)
+        _link(host, host.home / "bare")
+
+    @contextlib.contextmanager
+    def read_only(self, host: Host) -> Iterator[None]:
+        point = host.home / "read-only"
+        point.mkdir(exist_ok=True)
+        with bound(self.path, point):
+            run("mount", "-o", "remount,bind,ro", str(point))
+            _link(host, point)
+            yield
+            self.mount(host)
+
+
+def _link(host: Host, to: Path) -> None:
+    (host.home / "new").symlink_to(to)
+    (host.home / "new").rename(host.home / "shared")

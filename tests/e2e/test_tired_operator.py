@@ -1,0 +1,123 @@
+"""A random operator against real members, while machines, links, files and mounts go wrong.
+
+`HADELECT_BAD_DAY=SECONDS` makes the day longer, `HADELECT_SEED=N` picks another one.
+"""
+
+import contextlib
+import random
+import re
+import shlex
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.administrator import one_line
+from tests.e2e.host import Host
+from tests.e2e.judge import never_two
+from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.share import Share
+from tests.e2e.test_bad_day import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
+
+WHY = ["--reason", "he is tired"]
+WAYS_OUT = re.compile("`hadelect ((?:resume|enable|undrain|retry)(?: [^-][^`]*)?)`")
+
+
+class Operator:
+    def __init__(self, day: Day, share: Share) -> None:
+        self.day, self.lab, self.dice, self.share = day, day.lab, day.dice, share
+        self.codes = Counter[int]()
+
+    def types(self, host: Host, words: list[str]) -> subprocess.CompletedProcess[str]:
+        done = host.cli(*words, within=150)
+        self.day.note(f"{host}$ hadelect {shlex.join(words)}: {done.returncode} {done.stderr}")
+        assert "internal error" not in done.stderr
+        return done
+
+    def idea(self, host: Host) -> list[str]:
+        view = host.status() or {"paused": None, "members": [], "leader": None}
+        if view["paused"] and self.dice.random() < 0.9:
+            return ["resume"]
+        rows = view["members"]
+        lost = [word for row in rows if not row["reachable"] for word in ("--lost", row["member"])]
+        one = self.dice.choice([one.name for one in self.lab.hosts if one.name != view["leader"]])
+        if gone := {one.name for one in self.lab.hosts} - {row["member"] for row in rows}:
+            return ["member", "add", min(gone)]
+        return self.dice.choice(
+            [
+                ["pause", *lost, *WHY],
+                ["disable", "--on", one, *lost, *WHY],
+                ["handover", "--to", one],
+                ["member", "remove", self.dice.choice(self.lab.hosts).name],
+            ]
+        )
+
+    def command(self) -> None:
+        leader = self.lab.host(self.lab.ran().member)
+        host = leader if self.dice.random() < 0.6 else self.dice.choice(self.lab.hosts)
+        self.codes[self.types(host, self.idea(host)).returncode] += 1
+
+    def command_with_one_off(self, _: Day, host: Host) -> None:
+        power_off(self.day, host)
+        time.sleep(2 * self.lab.lease)
+        other = self.dice.choice(self.lab.peers(host))
+        self.codes[self.types(other, self.idea(other)).returncode] += 1
+
+    def wrong_mode(self, day: Day, host: Host) -> None:
+        """Only where it cannot pass for a change of the mode: a majority of two is one of them."""
+        if len((host.status() or {}).get("members", ())) < 3:
+            return
+        right = host.config.read_text()
+        mode = self.dice.choice(
+            [m for m in ("none", "majority", "lock") if m != self.lab.pool.mode]
+        )
+        day.note(f"{host} is restarted in mode {mode}")
+        try:
+            host.end()
+            host.config.write_text(f"{right}HAD_ARBITRATION = {mode}\n")
+            host.start()
+            cut(day, host)
+        finally:
+            host.power_off()
+            host.config.write_text(right)
+
+    def bad_mount(self, day: Day, host: Host) -> None:
+        day.note(f"{host} has a bad mount")
+        with self.share.read_only(host):
+            if self.dice.random() < 0.5:
+                self.share.unmount(host)
+            time.sleep(day.some_leases(3))
+            self.command()
+
+    def follows_status(self) -> bool:
+        """Whether a scheduler runs; else he types what `status` names."""
+        host = self.dice.choice(self.lab.hosts)
+        if not self.lab.journal.running():
+            for command in WAYS_OUT.findall(one_line(host.cli("status").stdout)):
+                self.types(host, command.split())
+        return bool(self.lab.journal.running())
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(LENGTH + 600)
+@pytest.mark.parametrize("mode", ["majority", "lock"])
+def test_a_tired_operator(build: Callable[[Pool], Lab], mode: str) -> None:
+    """Never two; and after each round a scheduler comes back, at most by what `status` names."""
+    lab = build(Pool(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
+    day = Day(lab, random.Random(SEED))
+    he = Operator(day, Share(lab))
+    faults = (kill_part, power_off, cut, he.command_with_one_off, he.wrong_mode, he.bad_mount)
+    lab.start()
+    lab.settled()
+    evening = time.monotonic() + LENGTH
+    with contextlib.ExitStack() as at_the_end:
+        at_the_end.callback(lambda: print("\n".join(day.told), f"\nexit codes: {dict(he.codes)}"))
+        while time.monotonic() < evening:
+            he.command()
+            he.command()
+            one_fault(day, faults)
+            until(he.follows_status, lab.pool.bound + 2 * 15, lab.story)
+    never_two(lab.journal)
+    assert he.codes[0]
