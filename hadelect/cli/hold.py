@@ -71,9 +71,8 @@ async def pause(
     --for, the others also end the pause by themselves after 1.2 times its length.
     """
     pool = pool_to_change(source)
-    request = HoldRequest(begin=True, untouched=True, seconds=seconds, dry_run=dry_run)
-    request.reason = reason
-    request.absent.extend([await entry_of(pool, name) for name in lost])
+    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request.untouched, request.seconds = True, seconds or 0
     return await _hold(pool, request)
 
 
@@ -93,9 +92,8 @@ async def disable(
     needs no leader: while the file server of the lock is gone, or half of the voters are.
     """
     pool = pool_to_change(source)
-    request = HoldRequest(begin=True, holder=await entry_of(pool, on), dry_run=dry_run)
-    request.reason = reason
-    request.absent.extend([await entry_of(pool, name) for name in lost])
+    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request.holder = await entry_of(pool, on)
     status = await _status(pool)
     if request.holder and status.leader not in ("", request.holder):
         return await _disable_elsewhere(pool, status, request)
@@ -150,6 +148,13 @@ async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) ->
 async def enable(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
     """High availability again: the scheduler goes on where it runs, and others may take over."""
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
+
+
+async def _beginning(
+    pool: PoolView, lost: tuple[str, ...], reason: str, *, dry_run: bool
+) -> HoldRequest:
+    absent = [await entry_of(pool, name) for name in lost]
+    return HoldRequest(begin=True, absent=absent, reason=reason, dry_run=dry_run)
 
 
 async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> CommandReply:

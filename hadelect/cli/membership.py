@@ -309,14 +309,14 @@ async def _change(
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
     newcomers = await _ask_newcomers(pool, names, waits=not request.force)
     # One that this user may not ask counts as there, unless the operator expects otherwise.
-    answer = [n for n in names if isinstance(newcomers.get(n), StatusReply)]
-    alive = _reachable(status) + (answer if request.force else names)
+    running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
+    alive = _reachable(status) + (running if request.force else names)
     refusals = [_newcomer_refusal(name, said, status, request) for name, said in newcomers.items()]
     if refusal := next(filter(None, refusals), "") or _no_majority(status, new, alive):
         refused = CommandReply(ok=False, text=refusal, leader=status.leader)
         return refused, Result(dry_run=request.dry_run)
     if status.leader and status.leader not in request.members:
-        reply = await _change_without_leader(pool, status, request, alive)
+        reply = await _hand_over_and_change(pool, status, request, alive)
     else:
         reply = await _send_change(pool, request)
     return reply, await _result(pool, status, new, request, reply, alive)
@@ -389,7 +389,7 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
         raise Failure(text, Exit(failure.exit_code)) from failure
 
 
-async def _change_without_leader(
+async def _hand_over_and_change(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
 ) -> CommandReply:
     """A leader that is to leave the pool hands over first, if nothing else is in the way."""

@@ -92,16 +92,19 @@ def _ways_out(view: StatusReply) -> list[str]:
     silent = [row.member for row in view.members if not row.reachable]
     living = [row for row in view.members if row.reachable and not row.witness]
     start = "start the members that are off, or repair their network"
-    if _needed_for_majority(view) or not living:
-        if len(silent) == len(view.members) or living:
-            return [f"{start}; if they are gone for good: {force_without(silent)}"]
+    if not living and len(silent) < len(view.members):  # Only witnesses: they cannot lead.
         return [start]
-    is_held = view.HasField("paused") and not view.agreed.changing
-    needs_lock = view.arbitration == Arbitration.LOCK.value and view.HasField("agreed")
-    if needs_lock and not (is_held or silent or any(map(_could_lead, living))):
+    if not living or _needed_for_majority(view):  # Nobody on the list: a removed member answers.
+        return [f"{start}; if they are gone for good: {force_without(silent)}"]
+    if _waits_for_lock(view) and not silent and not any(map(_could_lead, living)):
         on = view.paused.holder or living[0].member
         return [f"if the file server stays away: `hadelect disable --on {on} --reason …`"]
     return []
+
+
+def _waits_for_lock(view: StatusReply) -> bool:
+    is_held = view.HasField("paused") and not view.agreed.changing
+    return view.arbitration == Arbitration.LOCK.value and view.HasField("agreed") and not is_held
 
 
 def _needed_for_majority(view: StatusReply) -> int:
