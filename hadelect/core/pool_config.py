@@ -37,6 +37,7 @@ from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import ConfigChange, Draft, LeaderState, LeaseWish, Offer, PeerView, State
 from hadelect.core.text import difference, held
 from hadelect.core.vocabulary import (
+    FORCE_LEAP,
     LOCK,
     LONGEST_LEASE_MS,
     NO_CONFIG,
@@ -158,7 +159,9 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
             leads = isinstance(message, Hello) and message.role is Role.LEADER
             on_config(own, state, sender, message.config, leads=leads)
         case PeerRefused(sender, _, Hello() as hello) if hello.config:
-            if not difference(own.identity, hello.identity, lists=False):
+            # A clone must not learn that a member of its name needs no votes.
+            is_for_original = hello.double and with_config(own, hello.config).is_alone
+            if not (is_for_original or difference(own.identity, hello.identity, lists=False)):
                 on_config(own, state, sender, hello.config, leads=hello.role is Role.LEADER)
 
 
@@ -480,7 +483,8 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
         for names in (config.now.members, config.now.witnesses)
     )
     settings = settings_with(config, members or (rules.me,), witnesses, config.now.lease_ms)
-    forced = PoolConfig(next_own_term(rules, state, state.now), config.number + 1, settings)
+    term = Term(next_own_term(rules, state, state.now) + FORCE_LEAP)
+    forced = PoolConfig(term, config.number + 1, settings)
     impose(rules, state, forced)
     said = f"{in_words(forced)}; gone for good: {' '.join(asked.lost)}"
     state.tell(f"{said}: {asked.because}", warning=True)

@@ -23,6 +23,7 @@ CALL_MS = 3000  # A member that starts is dialled within this time by all that m
 LOCK = Name("lock")  # Mode lock: the peer that stands for the lock (lock.py).
 NO_MODE = "changing"  # In a record: the old mode is given up, and no new one is confirmed.
 TERM_LEAP = 2**32  # No working member is further behind: one leadership a second for two years.
+FORCE_LEAP = 2**20  # `member force` skips 16,384 leaderships: the survivor may have missed some.
 
 # Names of messages, events and effects in flight records and metrics, where they differ from the
 # class. Users and older releases read them: if you rename a class, add a row.

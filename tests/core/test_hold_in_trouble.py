@@ -15,7 +15,14 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, Hello, HoldsConfig, OffersConfig, Report
-from hadelect.core.vocabulary import LOCK, LONGEST_LEASE_MS, Arbitration, ControlleeState, Role
+from hadelect.core.vocabulary import (
+    LOCK,
+    LONGEST_LEASE_MS,
+    TERM_STRIDE,
+    Arbitration,
+    ControlleeState,
+    Role,
+)
 from tests.core.member import A, B, C, D, Member, ack, of, rules_of, standing, with_peer
 from tests.core.test_hold import DISABLE, MINUTE, PAUSE, held_by, holding, refused
 from tests.core.test_pool_config import agree, agreed, config_of
@@ -228,6 +235,19 @@ def test_a_holder_that_is_refused_as_a_double_runs_nothing():
     assert leads_soon(member)
 
 
+@pytest.mark.parametrize(
+    ("config", "is_taken"),
+    [(config_of(A), False), (held_by(DISABLE, A, B, C), False), (config_of(A, B), True)],
+)
+def test_a_double_takes_no_configuration_by_which_it_needs_no_votes(config, is_taken):
+    """Else it would lead as soon as it hears no refusal."""
+    clone = Member(rules_of(), Record(config=config_of(A, B, C), clean=True))
+    config = replace(config, number=9)
+    hello = Hello(rules_of(B).identity, "1", "x", config=config, double=True)
+    clone.feed(PeerRefused(B, "it hears another", hello))
+    assert (clone.state.record.config == config) is is_taken
+
+
 # --- A machine that was removed ---
 
 
@@ -241,3 +261,11 @@ def test_a_removed_machine_goes_on_when_all_members_are_gone(mode):
         member.hear(LOCK, Report(standing()))
     assert answer_in(member.feed(ForcePool(1, (A, B), "burnt"))).ok
     assert member.state.record.config.now.members == (C,)
+
+
+def test_after_force_the_terms_are_above_those_that_it_has_missed():
+    member = Member(rules_of(C), Record(config=config_of(A, B), clean=True))
+    member.wait(2 * LONGEST_LEASE_MS)
+    member.feed(ForcePool(1, (A, B), "burnt"))
+    assert leads_soon(member)
+    assert member.state.term > 10_000 * TERM_STRIDE

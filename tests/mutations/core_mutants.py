@@ -907,6 +907,14 @@ MISTAKES = (
         test("core/test_hold_in_trouble.py"),
     ),
     Mutant(
+        "a clone learns that it needs no votes",
+        "core/pool_config.py",
+        "is_for_original = hello.double and",
+        "is_for_original = False and",
+        "it leads as soon as nobody refuses it",
+        test("core/test_hold_in_trouble.py"),
+    ),
+    Mutant(
         "a restored holder does not wait for the others",
         "core/queries.py",
         'if now < asks_until(rules, state) else ""',
