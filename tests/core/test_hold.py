@@ -182,6 +182,15 @@ def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
     assert member.role() is Role.LEADER
 
 
+def test_the_holder_that_restarts_alone_leads_after_it_has_listened():
+    member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C), clean=True))
+    member.wait(2000)
+    assert member.role() is Role.PASSIVE
+    member.wait(2000)
+    member.feed(Persisted(member.state.record.serial))
+    assert member.role() is Role.LEADER
+
+
 def test_the_holder_that_boots_alone_waits_like_a_member_without_memory():
     member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C)), current=False)
     member.hear(B, Report(standing()))

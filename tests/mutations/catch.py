@@ -13,11 +13,14 @@ sys.path.insert(0, str(Path.cwd()))
 
 def differs(name: str) -> str:
     """How a recorded trace differs from what happens, or which promise is broken in it."""
-    from tests.simulator.referees import BrokenPromise  # noqa: PLC0415 - only what this catcher needs
+    from tests.simulator.limits import LimitReached  # noqa: PLC0415 - only what this catcher needs
+    from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
     from tests.simulator.trace import difference  # noqa: PLC0415
 
     try:
         return difference(Path("tests") / "traces" / f"{name}.trace")
+    except LimitReached:
+        return "it reaches a limit that the recorded trace does not"
     except BrokenPromise as broken:
         return str(broken)
 

@@ -808,7 +808,7 @@ HOLDS = (
         "        listens = min(listens, CALL_MS)\n",
         "    elif rules.holds:\n        listens = 0\n",
         "another member leads since",
-        test("core/test_hold.py::test_the_holder_that_boots_alone_leads_after_it_has_listened"),
+        test("core/test_hold.py::test_the_holder_that_restarts_alone_leads_after_it_has_listened"),
     ),
     Mutant(
         "after a boot, a paused holder asks nobody",
