@@ -155,7 +155,9 @@ class Lab:
 
         def patient() -> Host | None:
             leader = self.settled(*among)
-            return leader if leader.metric(REMAINING) > lease / 2 else None
+            # Mode none: the loser of a double start began last, until its lines are 2 s old.
+            is_newest = among or self.ran().member == leader.name
+            return leader if is_newest and leader.metric(REMAINING) > lease / 2 else None
 
         return until(patient, self.pool.bound, lambda: "no leader has a long lease")
 
