@@ -89,7 +89,8 @@ async def disable(
 
     That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
     This begins only when all members and witnesses have it, but for those of --lost. With --on it
-    needs no leader: while the file server of the lock is gone, or half of the voters are.
+    needs no leader: while the file server of the lock is gone, or half of the voters are. Make
+    sure then that the lost ones are switched off.
     """
     pool = pool_to_change(source)
     request = await _beginning(pool, lost, reason, dry_run=dry_run)

@@ -52,7 +52,13 @@ async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
             f"{lock_file.parent} is on a disk of this machine ({kind}): mount the shared file"
             " system; add --exported only if the others mount this disk"
         )
-    replies = (await ask(pool)).replies
-    if leader := next((reply.leader for reply in replies if reply.leader), ""):
-        return f"{leader} leads, so the pool has a lock: mount its file system here"
+    answers = await ask(pool)
+    leader = next((reply.leader for reply in answers.replies if reply.leader), "")
+    holds = answers.local and any(
+        reply.answered_by == reply.paused.holder == leader for reply in answers.replies
+    )
+    if leader and not holds:  # A holder leads without a lock.
+        return (
+            f"{leader} leads: mount the file system of its lock; if that is gone, type this there"
+        )
     return ""

@@ -162,7 +162,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_USE_REPLICATION", BOOLEAN, "false", "replicate STATE_FILE among the members; each runs `hadelect replication` besides", equal=True),
     Variable("REPLICATION_LIST", MEMBERS, "", "replication daemons, in the order of HAD_LIST; members tell each other where theirs listen, so only a change of a member's own entry needs its restart", change=LIVE, equal=True),
     Variable("REPLICATION_ARGS", ARGUMENTS, "", "-p PORT: the port of this member's replication daemon, which with its own addresses finds its entry"),
-    Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "files and directories that are replicated as one, separated by commas or blanks; the same number in the same order on all members. In mode lock, without replication: a `disable` starts no scheduler where they are missing"),
+    Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "files and directories that are replicated as one, separated by commas or blanks; the same number in the same order on all members. In mode lock, without replication: a `disable` starts no scheduler where they and the lock are missing"),
     Variable("REPLICATION_INTERVAL", SECONDS, "300", "the whole state is compared this often at the latest, whatever inotify says", 1, DAY, change=LIVE, equal=True),
     Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long, within a second at the latest", 0, 60, change=LIVE),
     Variable("REPLICATION_MAX_LAG", SECONDS, "300", "how much older than the newest known the state may be that a winner starts on when the newest cannot be had; more needs `hadelect state accept --accept-loss`", 0, 7 * DAY, change=LIVE, equal=True),

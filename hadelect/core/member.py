@@ -360,6 +360,8 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
     if standing is None:
         state.update_peer(heard(with_vote(view, message, state.now), state.now))
     else:
+        if sender == LOCK:
+            watch_for_copy(rules, state, standing)
         view, doubt = with_doubt(state, view, standing)
         state.update_peer(heard(view, state.now, standing))
         shorten_mute(rules, state)
@@ -368,6 +370,21 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         state.do(*doubt)
         pool_config.tell_newer(state, sender, standing)
     dispatch_message(rules, state, sender, message)
+
+
+def watch_for_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
+    """A leader renews the lock within a lease, an older copy of it, too; only a holder need not. So
+    what shows no leader for two leases while one is heard is another directory.
+    """
+    before = state.peer(LOCK).standing
+    if (lock.leader and lock.term >= state.term) or (before and before.lock != lock.lock):
+        state.lock_idle_since, state.lock_is_copy = None, False
+    elif rules.hold or state.leading or not leader_lives(state, state.now):
+        state.lock_idle_since = None
+    elif state.lock_idle_since is None or not reaches(rules, state.peer(LOCK), state.now):
+        state.lock_idle_since = state.now
+    elif state.heard_at - state.lock_idle_since >= 2 * longest_lease(rules, state):
+        state.lock_is_copy = True
 
 
 def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:

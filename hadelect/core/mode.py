@@ -7,8 +7,8 @@ Leaders of two modes need no common voter, so at most one mode may be confirmed 
 2. Once it meets a member of its new mode, it gives up the old one on its disk, and says so. A
    member that was alone with a mistake has given up nothing: correct its file, and it goes on.
 3. The new mode is confirmed when all other voters say that they have no other one on their disks.
-4. From majority to none, the last members need not have restarted yet. If they answer and are no
-   majority, they can elect nobody: by 1, those that have left cannot simply come back.
+4. From majority to none, the last members need not have restarted yet. If they answer and are fewer
+   than half, they can elect nobody: by 1, those that have left cannot simply come back.
 """
 
 from hadelect.core.frozen import replace

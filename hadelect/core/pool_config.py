@@ -445,7 +445,9 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
     there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
     agree = {rules.me, *(p.name for p in there if p.standing and p.standing.config <= mine)}
     if rules.uses_lock:
-        return "" if LOCK in agree else "the file system with HAD_LOCK_FILE must answer first"
+        why = state.peer(LOCK).refused_because
+        first = "the file system with HAD_LOCK_FILE must answer first"
+        return "" if LOCK in agree else f"{first}: {why}" if why else first
     if not rules.counts_votes or 2 * len(agree.intersection(voters)) > len(voters):
         return ""
     command = "remove" if state.leading else "force"

@@ -217,7 +217,7 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
     """The voters that have not confirmed our mode."""
     others = [peer for peer in state.peers if peer.name in rules.voters]
     missing = [peer for peer in others if not confirms_mode(rules, peer, state.now)]
-    if not rules.counts_votes and 2 * len(missing) <= len(rules.voters):
+    if not rules.counts_votes and 2 * len(missing) < len(rules.voters):
         return [peer for peer in missing if not needs_majority(rules, state, peer)]
     return missing
 
@@ -414,6 +414,11 @@ def lock_trouble(rules: Rules, state: State) -> str:
     lock = state.peer(LOCK)
     if not reaches(rules, lock, state.now):
         return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
+    if state.lock_is_copy:
+        return (
+            "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared one; only if"
+            " that is gone for good, `systemctl restart hadelect-had`"
+        )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
     if lock.standing and hears_leader and lock.standing.term < state.term:
         return f"HAD_LOCK_FILE does not show that {state.leader} leads: is it the shared one?"

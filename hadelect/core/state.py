@@ -268,6 +268,8 @@ class State(Frozen):
     promise_serial: int = 0
     config_serial: int = 0  # The record that has our agreed configuration.
     mode_serial: int = 0  # The record that has our mode.
+    lock_idle_since: Millis | None = None  # It shows no holder, although a leader is heard.
+    lock_is_copy: bool = False  # That has lasted for too long.
     lease_wish: LeaseWish | None = None
     leaderless: LeaderlessHold | None = None
     known: tuple[Known, ...] = ()  # The newest leaderships that we heard of, newest last.

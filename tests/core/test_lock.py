@@ -320,6 +320,22 @@ def test_of_one_kind_only_the_newest_message_waits():
 RULES = rules_of(A, Arbitration.LOCK, (A, B))
 
 
+@pytest.mark.parametrize(("heard_ms", "is_copy"), [(5000, False), (7000, True)])
+@pytest.mark.parametrize(
+    "cure", [standing(term=Term(65), leader=B, lock="one"), standing(lock="a new one")]
+)
+def test_a_lock_that_a_living_leader_does_not_renew_is_a_copy(heard_ms, is_copy, cure):
+    member, idle = Member(RULES), Report(standing(term=Term(65), lock="one"))
+    for passed in range(0, 20_000, 500):
+        if passed < heard_ms:
+            member.follow(B, 65)
+        member.hear(LOCK, idle)
+        member.wait(500)
+    assert ("is a copy" in lock_trouble(RULES, member.state)) is is_copy
+    member.hear(LOCK, Report(cure))
+    assert not member.state.lock_is_copy
+
+
 def test_a_member_without_the_lock_is_unfit():
     alone = Member(RULES)
     assert "HAD_LOCK_FILE" in lock_trouble(RULES, alone.state)

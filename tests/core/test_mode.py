@@ -134,3 +134,11 @@ def test_of_two_leaders_exactly_one_yields(ours, theirs, differs):
 def test_no_leader_yields_to_a_machine_that_has_moved_to_another_pool():
     moved = replace(rules_of(members=(A,)).identity, pool="other")
     assert not yields_to(rules_of(B), A, moved)
+
+
+def test_one_of_two_files_does_not_change_majority_to_none():
+    """The other member could still begin a `disable` in the old mode."""
+    config = config_of(A, B)
+    member = Member(rules_of(A, NONE, members=(A, B)), Record(config=config, mode="majority"))
+    member.feed(refusal(B, MAJORITY, config=config))
+    assert member.state.record.mode == "majority"

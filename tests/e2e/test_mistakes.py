@@ -239,6 +239,21 @@ def test_disable_while_the_file_server_is_gone(build: Build) -> None:
     lab.never_two()
 
 
+def test_a_new_file_server_during_a_disable(build: Build) -> None:
+    """The holder makes the new lock, and its scheduler runs on."""
+    lab, share, leader, standby = two_heads(build)
+    typed(leader, "disable", *WHY)
+    before = lab.ran()
+    shutil.rmtree(share.lock.rename(share.path / "gone"))
+    until(lambda: standby.cli("enable", "--dry-run").returncode, STARTS, lab.story)
+    assert "leads" in typed(standby, "lock", "create", "--exported", code=1)
+    follow(leader, one_line(typed(standby, "enable", code=1)), "lock create")
+    until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
+    assert lab.settled() is leader
+    assert lab.ran().pid == before.pid
+    lab.never_two()
+
+
 def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> None:
     lab, share, leader, _ = two_heads(build, STATE_FILE="{home}/shared/jobs")
     (share.path / "jobs").touch()

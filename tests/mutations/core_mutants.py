@@ -899,6 +899,14 @@ MISTAKES = (
         test("core/test_lock.py"),
     ),
     Mutant(
+        "a copy of the lock is taken",
+        "core/member.py",
+        "state.lock_is_copy = True",
+        "state.lock_is_copy = False",
+        "the leader renews the original",
+        story("operator07_a_copy_of_the_lock"),
+    ),
+    Mutant(
         "a clone of the holder leads",
         "core/queries.py",
         "peer.misfit.double and is_recent",

@@ -42,6 +42,7 @@ class Mount(Enum):
     MISSING = "missing"
     READ_ONLY = "read-only"
     OWN_LOCK = "own-lock"  # Somebody has made one in the bare mount point.
+    COPY = "copy"  # Of the pool's lock, as it was when it was mounted.
 
 
 class FileServer:
@@ -73,6 +74,9 @@ class FileServer:
         self._mounts[name] = how
         if how is Mount.OWN_LOCK:
             self._own_locks[name] = FileServer(self._world, f"of {name}")
+        elif how is Mount.COPY:
+            copy = self._own_locks[name] = FileServer(self._world)
+            copy.claim, copy._configs = self.claim, dict(self._configs)
 
     def restore(self, age: int) -> bool:
         """The lock gets the name that it had so many renames ago."""
@@ -120,7 +124,7 @@ class FileServer:
             return OSError("it is not there")
         if mount is Mount.READ_ONLY and isinstance(request, (Rename, Touch, Write)):
             return OSError("it takes no writes")
-        server = self._own_locks[name] if mount is Mount.OWN_LOCK else self
+        server = self._own_locks[name] if mount in (Mount.OWN_LOCK, Mount.COPY) else self
         if isinstance(request, Look):
             disk.lock = disk.lock or server.claim.lock
             if disk.lock != server.claim.lock:

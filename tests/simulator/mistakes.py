@@ -90,14 +90,12 @@ class Mistakes:
         self._clones.clear()
 
     def wrong_mode(self, machine: Machine) -> bool:
-        """In one file of several: half of the files would be a change of the mode. Its disk stays:
-        an empty one knows of no other mode.
-        """
+        """In one file of several. Its disk stays: an empty one knows of no other mode."""
         record, _ = machine.disk.found()
         if self.wrong_file or self.world.faults.restore or record is None or record.config is None:
             return False
         voters = len(record.config.now.voters)
-        if voters < (3 if self.mode is Arbitration.MAJORITY else 2) or record.config.before:
+        if voters < 2 or record.config.before:
             return False
         self.wrong_file = machine.name
         restart_in(machine, self.dice.choice([one for one in Arbitration if one is not self.mode]))

@@ -20,6 +20,11 @@ def test_a_day_with_an_operator(seed):
     bad_day(seed, kind="operator")
 
 
+@pytest.mark.parametrize("seed", [3112, 5153])
+def test_status_shows_a_pause_that_only_its_holder_keeps(seed):
+    bad_day(seed, kind="operator")
+
+
 @pytest.mark.full
 def test_most_of_his_commands_are_done():
     days = [bad_day(seed, kind="operator").counters for seed in range(100, 160)]

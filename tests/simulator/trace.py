@@ -300,7 +300,7 @@ class Script:
         self.world.say("", f"the file server does not answer {' '.join(names)}")
 
     def mount(self, words: list[str]) -> None:
-        """`mount MEMBER right|missing|read-only|own-lock`."""
+        """`mount MEMBER right|missing|read-only|own-lock|copy`."""
         self.world.files.mount(self.machine(words[0]).name, Mount(words[1]))
 
     def older_lock(self, words: list[str]) -> None:

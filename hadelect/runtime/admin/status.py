@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from hadelect.core import vocabulary
 from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
 from hadelect.core.frozen import dataclass
 from hadelect.core.messages import Controllee, PeerState
@@ -82,7 +83,7 @@ class Facts:
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
-    rules = facts.rules
+    rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
     rows[rules.me] = _own_row(facts, state, now)
@@ -98,15 +99,22 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         warnings=[*facts.warnings, *_warnings(facts, digests, state, now)],
         promise=promise_in_words(rules, failures_left(rules, state, now)),
         agreed=_agreement(facts, state),
-        paused=put_hold(rules.hold) if rules.hold else None,
+        paused=put_hold(hold) if hold else None,
     )
+
+
+def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
+    """Also a pause whose time is over here, while its holder leads and has not ended it."""
+    agreed = state.record.config.hold if state.record.config else None
+    is_kept = agreed and agreed.holder == state.leader and leader_lives(state, now)
+    return agreed if is_kept else rules.hold
 
 
 def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     """Why nobody takes over, since when, and what ends that; "" = others may."""
-    if rules.hold is None:
+    known = _shown_hold(rules, state, now)
+    if known is None:
         return ""
-    known = rules.hold
     until = f" until {stamp_of(known.until)}" if known.until else ""
     words = f"{held(known)} since {stamp_of(known.since)}{until}: {known.because}"
     holder = known.holder
