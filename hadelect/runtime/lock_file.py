@@ -272,6 +272,8 @@ class LockFiles:
         try:
             trial.touch()
             trial.unlink(missing_ok=True)
+        except FileNotFoundError:
+            return  # The next look says what is missing.
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # A rename needs no room.
                 why = f"{self.directory} takes no writes ({error.strerror})"
