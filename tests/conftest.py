@@ -27,6 +27,9 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile("busy")
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A forked child must not collect an earlier test's gRPC objects: the last one waits for ever
+    # for a thread that only the parent has.
+    os.register_at_fork(after_in_child=gc.freeze)
 
 
 def pytest_collection_finish() -> None:
