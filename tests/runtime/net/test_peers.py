@@ -254,10 +254,10 @@ async def test_two_daemons_of_one_name_back_off_and_are_told_seldom() -> None:
     loop = asyncio.get_running_loop()
     began = loop.time()
     await asyncio.sleep(2.0)
-    await until(lambda: sum(twin.hellos() for twin in twins) >= 4)  # They go on trying.
-    await until(lambda: all(end.noted for end in (senior, *twins)))
+    await until(lambda: any(len(twin.refusals()) >= 3 for twin in twins))  # It goes on trying.
+    await until(lambda: senior.noted)
     seconds = loop.time() - began
-    streams = sum(twin.hellos() for twin in twins)
+    streams = sum(twin.hellos() + len(twin.refusals()) for twin in twins)
     assert streams <= 14 * seconds, "without a pause some forty a second"
     for end in (senior, *twins):
         assert len(end.noted) <= 4.5 * seconds, end.noted
