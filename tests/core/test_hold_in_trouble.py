@@ -23,7 +23,7 @@ from hadelect.core.vocabulary import (
     ControlleeState,
     Role,
 )
-from tests.core.member import A, B, C, D, Member, ack, of, rules_of, standing, with_peer
+from tests.core.member import A, B, C, D, Member, ack, leader_of, of, rules_of, standing, with_peer
 from tests.core.test_hold import DISABLE, MINUTE, PAUSE, held_by, holding, refused
 from tests.core.test_pool_config import agree, agreed, config_of
 
@@ -269,3 +269,13 @@ def test_after_force_the_terms_are_above_those_that_it_has_missed():
     member.feed(ForcePool(1, (A, B), "burnt"))
     assert leads_soon(member)
     assert member.state.term > 10_000 * TERM_STRIDE
+
+
+def test_an_expired_pause_is_ended_after_the_change_that_it_was_left_in():
+    """The end of that change is not the end of the pause."""
+    config = held_by(replace(MINUTE, holder=C), A, B, C)
+    config = replace(config, before=replace(config.now, lease_ms=2000))
+    leader = leader_of(rules_of(), B, found=Record(config=config, clean=True, hold_expired=True))
+    leader.wait(500)
+    agree(leader, B)
+    assert leader.state.record.config.hold is None

@@ -695,12 +695,12 @@ MEMBERS = (
         test("core/test_pool_config.py::test_mode_none_waits_for_all_that_it_reaches"),
     ),
     Mutant(
-        "the end of a failed change is taken for the success of the next",
+        "the end of an earlier change is taken for the success of the next",
         "core/pool_config.py",
         "if is_done and change and change.settings == config.now else None",
         "if is_done and change else None",
-        "the operator believes in a member that the pool does not have",
-        test("core/test_pool_config.py::test_a_change_is_done_only_when_its_own_list_is_agreed"),
+        "an expired pause stays in the agreed configuration",
+        test("core/test_hold_in_trouble.py"),
     ),
     Mutant(
         "who was off while all others were replaced stays alone",
