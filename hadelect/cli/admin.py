@@ -12,7 +12,7 @@ import json
 import os
 import pwd
 import sys
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -107,13 +107,6 @@ def if_interrupted(text: str) -> Iterator[None]:
         raise Failure(f"interrupted: {text}", Exit.INTERRUPTED) from None
 
 
-def after_move(reply: CommandReply, to: str) -> CommandReply:
-    """The answer to a second step. If that has failed, the command is half done, not refused."""
-    if not reply.ok:
-        reply.text, reply.late = f"the scheduler has moved to {to}, but {reply.text}", True
-    return reply
-
-
 def operator() -> str:
     """Who gives the command, for the history: the person behind sudo, else the login."""
     if name := os.environ.get("SUDO_USER"):
@@ -194,6 +187,24 @@ async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
         return reply
     with if_interrupted("the scheduler moves all the same; see `hadelect status`"):
         return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
+
+
+async def move_then(
+    pool: PoolView,
+    request: HandoverRequest,
+    act: Callable[[], Awaitable[CommandReply]],
+    what: str,
+) -> CommandReply:
+    """Hand over, then `act`, which does `what`: "remove cm1". Raises Failure."""
+    with if_interrupted(f"the scheduler may move to {request.to}, but this did not {what}"):
+        reply = await move(pool, request)
+    if not reply.ok:
+        reply.text += f"; this did not {what}"
+    elif request.dry_run:
+        reply.text += f", then {what}"
+    elif not (reply := await act()).ok:  # Half done, not refused.
+        reply.text, reply.late = f"the scheduler has moved to {request.to}, but {reply.text}", True
+    return reply
 
 
 async def _wait_until_moved(

@@ -10,10 +10,8 @@ import click
 
 from hadelect.cli.admin import (
     ORDER_SECONDS,
-    after_move,
     dry_run_option,
-    if_interrupted,
-    move,
+    move_then,
     order,
     send,
 )
@@ -115,15 +113,9 @@ async def _disable_elsewhere(
     handover = HandoverRequest(
         to=to, reason=request.reason, wait_seconds=ORDER_SECONDS, dry_run=request.dry_run
     )
-    with if_interrupted(f"the scheduler may move to {to}, but high availability is not disabled"):
-        moved = await move(pool, handover)
-    if not moved.ok:
-        moved.text += "; high availability is not disabled"
-        return moved
-    if request.dry_run:
-        moved.text += ", then disable high availability"
-        return moved
-    return after_move(await _hold(pool, request), to)
+    return await move_then(
+        pool, handover, lambda: _hold(pool, request), "disable high availability"
+    )
 
 
 @click.command()

@@ -20,10 +20,8 @@ from hadelect import __version__
 from hadelect.cli.admin import (
     ORDER_SECONDS,
     RETRY_SECONDS,
-    after_move,
     dry_run_option,
-    if_interrupted,
-    move,
+    move_then,
     print_reply,
     send,
     with_exit_codes,
@@ -413,15 +411,7 @@ async def _hand_over_and_change(
         wait_seconds=ORDER_SECONDS,
         dry_run=request.dry_run,
     )
-    with if_interrupted(f"the scheduler may move to {successor}, but the list stays as it is"):
-        moved = await move(pool, handover)
-    if not moved.ok:
-        moved.text += "; the list has not changed"
-        return moved
-    if request.dry_run:
-        text = f"{leader} would hand over to {successor} first, then be removed"
-        return CommandReply(ok=True, text=text)
-    return after_move(await _send_change(pool, request), successor)
+    return await move_then(pool, handover, lambda: _send_change(pool, request), f"remove {leader}")
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:

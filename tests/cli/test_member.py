@@ -353,7 +353,7 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
     answer = hadelect("member remove", one)
     assert answer.code == 1
-    assert answer.err == "hadelect: refused: its copy is too old; the list has not changed\n"
+    assert answer.err == f"hadelect: refused: its copy is too old; this did not remove {one}\n"
     agreed.begin([one])
     agreed.up()
     answer = hadelect("member replace", one, two)
@@ -372,11 +372,11 @@ def test_a_change_that_is_refused_moves_nobody(agreed: Agreed, hadelect: Termina
 
 def test_a_dry_run_of_a_leader_that_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     """It says that a handover comes first, and moves nobody."""
-    one, two, *_ = agreed.names
+    one = agreed.names[0]
     agreed.local.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
     answer = hadelect("member remove", one, "--dry-run")
     assert answer.code == 0, answer.err
-    assert answer.out.splitlines()[0] == f"{one} would hand over to {two} first, then be removed"
+    assert answer.out.splitlines()[0] == f"would move, then remove {one}"
     assert not changes(agreed)
 
 

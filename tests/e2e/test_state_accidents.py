@@ -41,6 +41,16 @@ def changed_with_the_same_size_and_time(state: Path) -> None:
 NO_SCHEDULERS_WORK = [emptied, moved_away, replaced_by_a_file]
 
 
+def restore_as_advised(pool: Replicas, host: Host) -> None:
+    """The command in this host's alarm brings all scripts back."""
+    alarm = not_ok(host, host.name, "state restore")
+    pool.stop_hads()
+    typed(host, *command_in(alarm, "state restore"))
+    pool.lab.start()
+    pool.current()
+    pool.have_scripts(SCRIPTS)
+
+
 @proves("state_emptied", mode="majority")
 @pytest.mark.parametrize("accident", NO_SCHEDULERS_WORK)
 def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
@@ -49,12 +59,7 @@ def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
     leader = pool.running(scripts=SCRIPTS)
     standby = pool.lab.peers(leader)[0]
     accident(pool.state(leader))
-    alarm = not_ok(standby, standby.name, "state restore")
-    pool.stop_hads()
-    typed(standby, *command_in(alarm, "state restore"))
-    pool.lab.start()
-    pool.current()
-    pool.have_scripts(SCRIPTS)
+    restore_as_advised(pool, standby)
     forget_alarms(pool.lab.hosts)
     all_ok(pool.lab.hosts)
     pool.lab.never_two()
@@ -103,12 +108,7 @@ def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) ->
 @pytest.mark.parametrize("accident", ["truncate -s 0 scripts/*", "mv scripts .."])
 def test_just_before_the_start(keyed: Replicated, tmp_path: Path, accident: str) -> None:
     pool, leader = handed_over_with(keyed, tmp_path, accident)
-    alarm = not_ok(leader, leader.name, "state restore")
-    pool.stop_hads()
-    typed(leader, *command_in(alarm, "state restore"))
-    pool.lab.start()
-    pool.current()
-    pool.have_scripts(SCRIPTS)
+    restore_as_advised(pool, leader)
     pool.lab.never_two()
 
 
