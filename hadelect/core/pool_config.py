@@ -158,10 +158,9 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
         case Received(sender, Hello() | OffersConfig() as message) if message.config:
             leads = isinstance(message, Hello) and message.role is Role.LEADER
             on_config(own, state, sender, message.config, leads=leads)
-        case PeerRefused(sender, _, Hello() as hello) if hello.config:
-            # A clone must not learn that a member of its name needs no votes.
-            is_for_original = hello.double and with_config(own, hello.config).is_alone
-            if not (is_for_original or difference(own.identity, hello.identity, lists=False)):
+        case PeerRefused(sender, _, Hello() as hello):
+            state.was_double = state.was_double or hello.double
+            if hello.config and not difference(own.identity, hello.identity, lists=False):
                 on_config(own, state, sender, hello.config, leads=hello.role is Role.LEADER)
 
 
@@ -181,7 +180,11 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
         return  # An offer that came to nothing, which we make older (`next_offer`).
     if leading and leading.offer and is_own_offer(leading.offer.config, config):
         return  # It counts once all have it.
-    take(own, state, sender, config)
+    # Example: cm1 removes cm2 and cm3. They hear it no more, so they now accept its clone, and tell
+    # that one that cm1 is a pool of one.
+    state.may_be_clone = state.was_double and with_config(own, config).is_alone
+    if not state.may_be_clone:
+        take(own, state, sender, config)
 
 
 def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:

@@ -168,10 +168,15 @@ def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
 
 
 def refuses_as_double(rules: Rules, state: State) -> str:
-    """Why a holder, which needs no votes, must run nothing: it may be a clone. Empty = it may.
+    """Why a member that needs no votes must run nothing: it may be a clone. Empty = it may.
 
     This lasts a while after the refusals end: the other one of its name may not know yet.
     """
+    if state.may_be_clone:
+        return (
+            "another HAD under this name may run the scheduler: stop the one that is a copy; if"
+            " this is the right one, `systemctl restart hadelect-had`"
+        )
     for peer in state.peers if rules.holds else ():
         is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
         if peer.misfit and peer.misfit.double and is_recent:

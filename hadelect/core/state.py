@@ -270,6 +270,8 @@ class State(Frozen):
     mode_serial: int = 0  # The record that has our mode.
     lock_idle_since: Millis | None = None  # It shows no holder, although a leader is heard.
     lock_is_copy: bool = False  # That has lasted for too long.
+    was_double: bool = False  # A peer has refused this process for another one of its name.
+    may_be_clone: bool = False  # So it has declined a configuration by which it needs no votes.
     lease_wish: LeaseWish | None = None
     leaderless: LeaderlessHold | None = None
     known: tuple[Known, ...] = ()  # The newest leaderships that we heard of, newest last.

@@ -15,6 +15,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, Hello, HoldsConfig, OffersConfig, Report
+from hadelect.core.queries import unfit_because
 from hadelect.core.vocabulary import (
     LOCK,
     LONGEST_LEASE_MS,
@@ -246,6 +247,21 @@ def test_a_double_takes_no_configuration_by_which_it_needs_no_votes(config, is_t
     hello = Hello(rules_of(B).identity, "1", "x", config=config, double=True)
     clone.feed(PeerRefused(B, "it hears another", hello))
     assert (clone.state.record.config == config) is is_taken
+
+
+@pytest.mark.parametrize("config", [config_of(A), held_by(DISABLE, A, B, C)])
+def test_nor_from_a_member_that_hears_the_original_no_more(config):
+    """B was removed, or the original is cut off. A later value that needs votes ends the doubt."""
+    clone = Member(rules_of(), Record(config=config_of(A, B, C), clean=True))
+    clone.feed(SupervisorReady("ab" * 32))
+    refusal = Hello(rules_of(B).identity, "1", "x", double=True)
+    clone.feed(PeerRefused(B, "it hears another", refusal))
+    clone.wait(20_000)
+    clone.hear(B, OffersConfig(replace(config, number=9)))
+    assert not leads_soon(clone)
+    assert "systemctl restart" in unfit_because(rules_of(), clone.state)
+    clone.hear(B, OffersConfig(replace(config_of(A, B), number=11)))
+    assert not unfit_because(rules_of(), clone.state)
 
 
 # --- A machine that was removed ---

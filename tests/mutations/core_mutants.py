@@ -917,8 +917,8 @@ MISTAKES = (
     Mutant(
         "a clone learns that it needs no votes",
         "core/pool_config.py",
-        "is_for_original = hello.double and",
-        "is_for_original = False and",
+        "state.was_double = state.was_double or hello.double",
+        "state.was_double = hello.double and bool(hello.config)",
         "it leads as soon as nobody refuses it",
         test("core/test_hold_in_trouble.py"),
     ),
