@@ -90,3 +90,20 @@ def forget_alarms(hosts: Sequence[Host]) -> None:
         for text in warnings(host):
             if host.name in text and BOTH_COMMANDS[1] in text:
                 typed(host, *command_in(text, "state forget"))
+
+
+def says(host: Host, *parts: str) -> str:
+    """Wait until `hadelect status` says all of this there."""
+    printed = [""]
+
+    def found() -> str | None:
+        printed[0] = one_line(host.cli("status").stdout)
+        return printed[0] if all(part in printed[0] for part in parts) else None
+
+    return until(found, STARTS, lambda: f"{host} does not say {parts}: {printed[0]}")
+
+
+def follow(host: Host, text: str, beginning: str) -> None:
+    """Type the command that this text names, again while it is too early for it."""
+    words = [word.replace("…", "a trial") for word in command_in(text, beginning)]
+    until(lambda: not host.cli(*words).returncode, STARTS, lambda: host.cli(*words).stderr)

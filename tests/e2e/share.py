@@ -1,11 +1,11 @@
 """A file system that all hosts of a lab share: each has a link to it, which may lead elsewhere."""
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.lan import run
 from tests.mounting import bound
 
@@ -21,8 +21,8 @@ class Share:
             lock_file = host.home / "shared/had.lock"
             host.configure({**lab.settings(host), "HAD_LOCK_FILE": lock_file, **settings})
 
-    def mount(self, host: Host) -> None:
-        _link(host, self.path)
+    def mount(self, host: Host, instead: Path | None = None) -> None:
+        _link(host, instead or self.path)
 
     def unmount(self, host: Host) -> None:
         """The bare mount point is left."""
@@ -43,3 +43,11 @@ class Share:
 def _link(host: Host, to: Path) -> None:
     (host.home / "new").symlink_to(to)
     (host.home / "new").rename(host.home / "shared")
+
+
+def two_heads(build: Callable[[Pool], Lab], **more: object) -> tuple[Lab, Share, Host, Host]:
+    lab = build(Pool("lock", hosts=2))
+    share = Share(lab, **more)
+    lab.start()
+    leader = lab.calm(lease=3)
+    return lab, share, leader, lab.peers(leader)[0]

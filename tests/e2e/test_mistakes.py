@@ -9,43 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import command_in, one_line, typed
+from tests.e2e.administrator import follow, one_line, says, typed
+from tests.e2e.disks import Failure
 from tests.e2e.host import Host, environment
 from tests.e2e.judge import never_two
 from tests.e2e.lab import STARTS, Lab, Pool, until
 from tests.e2e.releases import ROOT, WITHOUT_PROVENANCE, unpacked
-from tests.e2e.share import Share
+from tests.e2e.share import Share, two_heads
 from tests.e2e.test_hold import kept_by
 from tests.e2e.test_misfits import beside_three, comes_back_with
 
 Build = Callable[[Pool], Lab]
 SILENCE = 17  # Seconds after which a member has stopped waiting for the others.
 WHY = ("--reason", "a trial")
-
-
-def says(host: Host, *parts: str) -> str:
-    """Wait until `hadelect status` says all of this there."""
-    printed = [""]
-
-    def found() -> str | None:
-        printed[0] = one_line(host.cli("status").stdout)
-        return printed[0] if all(part in printed[0] for part in parts) else None
-
-    return until(found, STARTS, lambda: f"{host} does not say {parts}: {printed[0]}")
-
-
-def follow(host: Host, text: str, beginning: str) -> None:
-    """Type the command that this text names, again while it is too early for it."""
-    words = [word.replace("…", "a trial") for word in command_in(text, beginning)]
-    until(lambda: not host.cli(*words).returncode, STARTS, lambda: host.cli(*words).stderr)
-
-
-def two_heads(build: Build, **more: object) -> tuple[Lab, Share, Host, Host]:
-    lab = build(Pool("lock", hosts=2))
-    share = Share(lab, **more)
-    lab.start()
-    leader = lab.calm(lease=3)
-    return lab, share, leader, lab.peers(leader)[0]
 
 
 # -- the mode ------------------------------------------------------------------------------------
@@ -70,6 +46,34 @@ def test_one_file_with_another_mode(build: Build, tmp_path: Path, wrong: str) ->
     lab.never_two()
 
 
+def test_one_head_of_a_lock_pool_in_mode_none(build: Build) -> None:
+    lab, _, leader, standby = two_heads(build)
+    before = lab.ran()
+    comes_back_with(lab, standby, HAD_ARBITRATION="none")
+    says(standby, "HAD_ARBITRATION = none is new here")
+    lab.net.cut(standby.number)
+    time.sleep(SILENCE + lab.lease)
+    assert lab.alone().pid == before.pid
+    says(leader, f"{standby.name} is unreachable")
+    lab.never_two()
+
+
+def test_half_of_the_files_do_not_change_the_mode(build: Build) -> None:
+    """Two of four say none. Nobody leads until the files agree."""
+    lab = build(Pool("majority", hosts=4))
+    lab.start()
+    wrong = lab.peers(lab.calm(lease=3))[:2]
+    for host in wrong:
+        comes_back_with(lab, host, HAD_ARBITRATION="none")
+    says(wrong[0], "HAD_ARBITRATION = none is new here")
+    time.sleep(SILENCE + lab.lease)
+    assert not lab.controllees()
+    for host in wrong:
+        comes_back_with(lab, host)
+    lab.settled()
+    lab.never_two()
+
+
 def test_from_majority_to_lock_and_back(build: Build) -> None:
     """As the manual says: stop all, change all files, start all."""
     lab = build(Pool("majority"))
@@ -86,72 +90,42 @@ def test_from_majority_to_lock_and_back(build: Build) -> None:
     never_two(lab.journal)
 
 
-# -- the lock ------------------------------------------------------------------------------------
-
-
-def test_a_head_alone_makes_no_lock(build: Build) -> None:
-    """Not in a bare mount point, and at a first start only by the command that `status` names."""
-    lab = build(Pool("lock", hosts=2))
-    share, (first, second) = Share(lab), lab.hosts
-    share.unmount(second)
-    lab.start()
-    advice = says(first, "it is made when", "lock create")
-    assert "mount the shared file system" in typed(second, "lock", "create", code=1)
-    assert not lab.controllees()
-    follow(first, advice, "lock create")
-    until(first.controllees, STARTS, first.tail)
-    says(first, f"{second.name} is not fit", "is not there")
-    assert "leads" in typed(second, "lock", "create", "--exported", code=1)
-    share.mount(second)
-    assert lab.settled() is first
-    lab.never_two()
-
-
-def test_a_lock_that_is_gone_for_good(build: Build) -> None:
-    """One command on one head; the other one learns of the new lock from the leader."""
-    lab, share, _, standby = two_heads(build)
-    shutil.rmtree(share.lock.rename(share.path / "gone"))
-    follow(standby, says(standby, "NO LEADER", "lock create"), "lock create")
-    assert lab.settled() is standby
-    lab.never_two()
-
-
-def test_a_read_only_mount(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
-    before = lab.ran()
-    with share.read_only(standby):
-        says(leader, f"{standby.name} is not fit", "Read-only file system")
-        assert "refused" in typed(leader, "handover", code=1)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
-
-
-def test_an_older_lock_comes_back(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
-    backup = share.path / "backup"
-    with leader.suspended():
-        shutil.copytree(share.lock, backup)
-    typed(leader, "handover", *WHY)
-    share.lock.rename(share.path / "newer")
-    backup.rename(share.lock)
-    lab.one()
-    typed(standby, "handover", *WHY)
-    lab.never_two()
-
-
 # -- pause and disable ---------------------------------------------------------------------------
 
 
-def test_a_clone_of_the_holder(build: Build) -> None:
-    lab, members, clone = beside_three(build, "majority", lease=3)
-    typed(members[0], "disable", *WHY)
-    before = lab.ran()
+def start_clone(original: Host, clone: Host) -> None:
     (clone.home / "state").mkdir(mode=0o700)
-    shutil.copy(members[0].home / "state/election.record", clone.home / "state")
-    clone.start("--member", members[0].name)
+    shutil.copy(original.home / "state/election.record", clone.home / "state")
+    clone.start("--member", original.name)
     until(lambda: "another HAD under my name" in clone.log.read_text(), STARTS, clone.tail)
+
+
+@pytest.mark.parametrize("hold", ["pause", "disable"])
+def test_a_clone_of_the_holder(build: Build, hold: str) -> None:
+    lab, members, clone = beside_three(build, "majority", lease=3)
+    typed(members[0], hold, *WHY)
+    before = lab.ran()
+    start_clone(members[0], clone)
     time.sleep(SILENCE + lab.lease)
-    assert [run.pid for run in lab.journal.runs()][-1] == before.pid
+    assert lab.ran().pid == before.pid
+    lab.never_two()
+
+
+@pytest.mark.parametrize("how", ["disable", "disable and cut", "remove"])
+def test_a_clone_does_not_learn_that_it_needs_no_votes(build: Build, how: str) -> None:
+    """While it runs, its original begins a `disable`, or becomes the only member."""
+    lab, (original, *others), clone = beside_three(build, "majority", lease=3)
+    before = lab.ran()
+    start_clone(original, clone)
+    if how == "remove":
+        for host in others:
+            typed(original, "member", "remove", host.name)
+    else:
+        typed(original, "disable", *WHY)
+    if how == "disable and cut":
+        lab.net.cut(original.number)
+    time.sleep(SILENCE + lab.lease)
+    assert lab.ran().pid == before.pid
     lab.never_two()
 
 
@@ -218,6 +192,24 @@ def test_ctrl_c_says_what_goes_on(build: Build) -> None:
         _, printed = waits.communicate(timeout=STARTS)
     assert (waits.returncode, printed.count("\n")) == (130, 1)
     assert "may still carry it out" in printed
+
+
+def test_a_pause_whose_leader_dies_meanwhile_is_not_called_refused(build: Build) -> None:
+    lab = build(Pool("majority"))
+    lab.start()
+    leader = lab.calm()
+    asker, slow = lab.peers(leader)
+    with slow.suspended():
+        command = asker.command("pause", *WHY)
+        waits = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
+        until(lambda: (asker.status() or {}).get("paused"), STARTS, asker.tail)
+        leader.power_off()
+        _, printed = waits.communicate(timeout=STARTS)
+    assert "not known" in printed
+    assert "refused" not in printed
+    follow(asker, says(asker, "NO LEADER", "resume --lost"), "resume --lost")
+    lab.settled()
+    lab.never_two()
 
 
 def test_disable_while_the_file_server_is_gone(build: Build) -> None:
@@ -318,4 +310,40 @@ def test_a_head_that_was_removed_goes_on_alone(build: Build) -> None:
     leader.power_off()
     follow(standby, says(standby, "NO LEADER", "member force"), "member force")
     until(standby.controllees, STARTS, standby.tail)
+    lab.never_two()
+
+
+def test_a_holder_that_cannot_write(build: Build) -> None:
+    """`enable` and `status` name its disk; the others go on once it is switched off."""
+    lab = build(Pool("majority"))
+    disk, holder = lab.disk(), lab[0]
+    holder.configure({**lab.settings(holder), "HAD_STATE_DIR": disk.state})
+    lab.start()
+    lab.calm(lease=3)
+    lab.led_by(holder)
+    typed(holder, "disable", *WHY)
+    disk.fail(Failure.READ_ONLY)
+    assert "Read-only file system" in typed(holder, "enable", code=1)
+    says(lab[1], f"{holder.name} is not fit", "Read-only file system")
+    holder.power_off()
+    follow(lab[1], says(lab[1], "NO LEADER", "enable --lost"), "enable --lost")
+    lab.settled()
+    lab.never_two()
+
+
+def test_the_token_rises_after_member_force(build: Build) -> None:
+    """The survivor has missed three leaderships."""
+    lab = build(Pool("majority"))
+    lab.start()
+    leader = lab.calm(lease=3)
+    other, survivor = lab.peers(leader)
+    survivor.end()
+    for host in (other, leader, other):
+        typed(host, "handover", "--to", host.name, *WHY)
+    leader.power_off()
+    other.power_off()
+    before = lab.ran()
+    survivor.start()
+    follow(survivor, says(survivor, "NO LEADER", "member force"), "member force")
+    assert lab.moved(before, lab.pool.bound).term > before.term
     lab.never_two()

@@ -1,0 +1,160 @@
+"""Mode lock with a mount that is missing, read-only, old or a copy, with real processes."""
+
+import shutil
+import time
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.administrator import follow, says, typed
+from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.share import Share, two_heads
+from tests.e2e.test_mistakes import SILENCE, WHY
+
+Build = Callable[[Pool], Lab]
+
+
+def test_a_head_alone_makes_no_lock(build: Build) -> None:
+    """Not in a bare mount point, and at a first start only by the command that `status` names."""
+    lab = build(Pool("lock", hosts=2))
+    share, (first, second) = Share(lab), lab.hosts
+    share.unmount(second)
+    lab.start()
+    advice = says(first, "it is made when", "lock create")
+    assert "mount the shared file system" in typed(second, "lock", "create", code=1)
+    assert not lab.controllees()
+    follow(first, advice, "lock create")
+    until(first.controllees, STARTS, first.tail)
+    says(first, f"{second.name} is not fit", "is not there")
+    assert "leads" in typed(second, "lock", "create", "--exported", code=1)
+    share.mount(second)
+    assert lab.settled() is first
+    lab.never_two()
+
+
+def test_a_lock_that_is_gone_for_good(build: Build) -> None:
+    """One command on one head; the other one learns of the new lock from the leader."""
+    lab, share, _, standby = two_heads(build)
+    shutil.rmtree(share.lock.rename(share.path / "gone"))
+    follow(standby, says(standby, "NO LEADER", "lock create"), "lock create")
+    assert lab.settled() is standby
+    lab.never_two()
+
+
+def test_a_read_only_mount(build: Build) -> None:
+    lab, share, leader, standby = two_heads(build)
+    before = lab.ran()
+    with share.read_only(standby):
+        says(leader, f"{standby.name} is not fit", "Read-only file system")
+        assert "refused" in typed(leader, "handover", code=1)
+    assert lab.settled() is leader
+    assert lab.ran().pid == before.pid
+
+
+def test_an_older_lock_comes_back(build: Build) -> None:
+    lab, share, leader, standby = two_heads(build)
+    backup = share.path / "backup"
+    with leader.suspended():
+        shutil.copytree(share.lock, backup)
+    typed(leader, "handover", *WHY)
+    share.lock.rename(share.path / "newer")
+    backup.rename(share.lock)
+    lab.one()
+    typed(standby, "handover", *WHY)
+    lab.never_two()
+
+
+def test_an_older_lock_is_all_that_a_dead_leader_leaves(build: Build) -> None:
+    lab, share, first, second = two_heads(build)
+    backup = share.path / "backup"
+    with first.suspended():
+        shutil.copytree(share.lock, backup)
+    typed(first, "handover", *WHY)
+    second.power_off()
+    share.lock.rename(share.path / "newer")
+    backup.rename(share.lock)
+    assert lab.settled() is first
+    lab.never_two()
+
+
+@pytest.mark.parametrize("mounted", ["nothing", "another lock"])
+def test_a_head_reboots_cut_off_with_a_wrong_mount(build: Build, mounted: str) -> None:
+    """With nothing mounted its disk is new, too. Of the other lock it has learned before."""
+    lab, share, leader, standby = two_heads(build)
+    before = lab.ran()
+    standby.power_off()
+    share.unmount(standby)
+    lab.net.cut(standby.number)
+    if mounted == "nothing":
+        shutil.rmtree(standby.home / "state")
+    else:
+        typed(standby, "lock", "create", "--exported")
+        lab.net.mend(standby.number)
+        standby.start()
+        says(leader, f"{standby.name} is not fit", "HAD_LOCK_FILE")
+        standby.power_off()
+        lab.net.cut(standby.number)
+    standby.new_boot()
+    standby.start()
+    says(standby, "NO LEADER", "had.lock.d", "mount")
+    time.sleep(SILENCE + lab.lease)
+    share.mount(standby)
+    lab.net.mend(standby.number)
+    assert lab.settled() is leader
+    assert lab.ran().pid == before.pid
+    lab.never_two()
+
+
+def test_a_standby_mounts_a_copy_of_the_lock(build: Build) -> None:
+    """It does not take that when it is cut off; with the right mount it takes over as usual."""
+    lab, share, leader, standby = two_heads(build)
+    before, copy = lab.ran(), standby.home / "copy"
+    with leader.suspended():
+        shutil.copytree(share.path, copy)
+    share.mount(standby, copy)
+    says(standby, "is a copy")
+    lab.net.cut(standby.number)
+    time.sleep(3 * lab.lease)
+    assert lab.ran().pid == before.pid
+    share.mount(standby)
+    leader.power_off()
+    assert lab.moved(before, lab.pool.bound).member == standby.name
+    lab.never_two()
+
+
+def test_the_leaders_mount_becomes_read_only(build: Build) -> None:
+    lab, share, leader, standby = two_heads(build)
+    before = lab.ran()
+    with share.read_only(leader):
+        assert lab.moved(before, lab.pool.bound).member == standby.name
+        says(standby, f"{leader.name} is not fit", "Read-only file system")
+    assert lab.settled() is standby
+    lab.never_two()
+
+
+def test_a_standby_loses_its_mount(build: Build) -> None:
+    """Nothing is stopped in its favour."""
+    lab, share, leader, standby = two_heads(build)
+    before = lab.ran()
+    share.unmount(standby)
+    says(leader, f"{standby.name} is not fit", "is not there")
+    for words in (("handover",), ("drain", leader.name), ("member", "remove", leader.name)):
+        assert "refused" in typed(leader, *words, *WHY, code=1)
+    share.mount(standby)
+    assert lab.settled() is leader
+    assert lab.ran().pid == before.pid
+
+
+@pytest.mark.parametrize("hold", ["pause", "disable"])
+def test_held_and_apart(build: Build, hold: str) -> None:
+    """The standby does not call for a leader, and does not become one."""
+    lab, _, leader, standby = two_heads(build)
+    typed(leader, hold, *WHY)
+    before = lab.ran()
+    lab.net.cut(standby.number)
+    says(standby, f"{leader.name} is unreachable")
+    time.sleep(2 * lab.lease)
+    says(standby, f"{leader.name} leads", "not reachable from here")
+    typed(standby, "resume", "--lost", leader.name, code=1)
+    assert lab.alone().pid == before.pid
+    lab.never_two()
