@@ -27,6 +27,7 @@ from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
 from hadelect.runtime.membership import rules_of
 from hadelect.runtime.net import tls
+from hadelect.runtime.service_address import trouble_with
 from hadelect.supervisor.linux import lacks
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
@@ -88,7 +89,7 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
         if because := lacks():
             raise ConfigError([because])
         config = load_for_check(replace(source, member=member), port)
-        found = (certificate_warnings, peer_names, missing_arping, place_warnings)
+        found = (certificate_warnings, peer_names, missing_arping, place_warnings, address_trouble)
         warnings = [warning for look in found for warning in look(config)]
         report = report_of(changed(config, warnings=(*config.warnings, *warnings)))
         report = with_state_faults(report, state_faults(config))
@@ -142,6 +143,10 @@ def peer_names(config: Config) -> tuple[str, ...]:
     found = resolve_within_limit(names)
     if pair := same_member(config.voters, {name.lower(): found[name] for name in found}):
         raise ConfigError([f"HAD_LIST: {'; '.join(checks.double(*pair))}"], config.warnings)
+    service = str(config.service_address.interface.ip) if config.service_address else ""
+    if owner := next((name for name in found if service in found[name]), ""):
+        text = f"HAD_SERVICE_ADDRESS: {service} is the address of {owner}; choose a free one"
+        raise ConfigError([text], config.warnings)
     unknown = names - found.keys() - {config.me.host}
     members = {entry.host for entry in config.members}
     return tuple(
@@ -149,6 +154,13 @@ def peer_names(config: Config) -> tuple[str, ...]:
         " correct it, or add it to DNS or /etc/hosts"
         for name in sorted(unknown)
     )
+
+
+def address_trouble(config: Config) -> tuple[str, ...]:
+    """Only a warning: at a boot the network may be late."""
+    address = None if config.witness else config.service_address
+    trouble = trouble_with(address) if address else ""
+    return (trouble,) if trouble else ()
 
 
 def missing_arping(config: Config) -> tuple[str, ...]:

@@ -278,6 +278,7 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
         chosen = replies[0]
         view.pool, view.answered_by = chosen.pool, chosen.answered_by
         view.arbitration, view.promise = chosen.arbitration, chosen.promise
+        view.service_address = chosen.service_address
     if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):
         view.paused.CopyFrom(held)
     view.leader = newest.member if newest else ""

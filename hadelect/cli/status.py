@@ -265,6 +265,8 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     parts: list[RenderableType] = [_headline(view, health)]
     parts += [Text(line, style=_COLOURS[health.code]) for line in health.fault_lines()]
     parts.append(Members(view, view.answered_by if local else ""))
+    if view.service_address:
+        parts.append(Text(f"service address: {view.service_address}, on the leader"))
     parts += [Text(f"warning: {text}", style="yellow") for text in view.warnings]
     return Group(*parts)
 

@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from hadelect.config import commands, replication, values
+from hadelect.config import commands, replication, service_address, values
 from hadelect.config.errors import Finding, Refused
 from hadelect.config.model import Address, Config, survives
 from hadelect.config.own_entry import is_loopback
@@ -44,6 +44,7 @@ def check_all(settings: Settings, config: Config) -> None:
     comments(settings)
     replication.check(settings, config)
     lock(settings, config)
+    service_address.check(settings, config)
     settings.warn_unknown()
 
 

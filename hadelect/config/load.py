@@ -23,6 +23,7 @@ from hadelect.config.model import (
 )
 from hadelect.config.parser import Macros
 from hadelect.config.schema import builtins
+from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
 
@@ -339,6 +340,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         max_flight=_max_flight(settings),
         lock_file=settings.path("HAD_LOCK_FILE"),
         shared_state=_shared_state(settings),
+        service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         values=settings.in_force(),
@@ -385,6 +387,8 @@ def _digest(settings: Settings) -> str:
     lines = [
         f"{row.name}={settings.value(name, row)!r}" for name, row in settings.variables if row.equal
     ]
+    if address := service_address_of(settings):  # Without one, as in releases that know none.
+        lines.append(str(address.interface))
     return hashlib.sha256("\n".join(lines).encode("utf-8", "backslashreplace")).hexdigest()[:12]
 
 

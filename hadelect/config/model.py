@@ -4,6 +4,7 @@ All times are float seconds, as in the files. `rules_of` (runtime/membership.py)
 for the core.
 """
 
+from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import Path
 
 from hadelect.core.frozen import dataclass
@@ -18,6 +19,22 @@ class Address:
     name: str
     host: str
     port: int
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceAddress:
+    """HAD_SERVICE_ADDRESS."""
+
+    interface: IPv4Interface | IPv6Interface
+    device: str  # "" = the one that is in its subnet.
+
+    @property
+    def packed(self) -> bytes:
+        return self.interface.ip.packed
+
+    @property
+    def prefix(self) -> int:
+        return self.interface.network.prefixlen
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +155,7 @@ class Config:
     max_flight: int = 16_000_000  # Bytes of the flight recorder's files; 0 = off.
     lock_file: Path | None = None  # HAD_LOCK_FILE.
     shared_state: tuple[Path, ...] = ()  # Mode lock: STATE_FILE, if somebody has set it.
+    service_address: ServiceAddress | None = None
     replication: ReplicationSpec | None = None  # None = no state is replicated to this member.
     max_lag: float = 300.0  # REPLICATION_MAX_LAG, by which a witness judges the others' copies.
     warnings: tuple[str, ...] = ()

@@ -138,6 +138,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running tree, history; on a local disk"),
     Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Unix socket for operators, mode 0660"),
     Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "/metrics, /leader, /health, /ready, status page; off for none; port 0 picks one, which the log names"),
+    Variable("HAD_SERVICE_ADDRESS", TEXT, "", "IPv4 or IPv6 address that moves with the scheduler: 10.0.0.100/24, or 10.0.0.100/24 dev eth0; the same address on all members"),
     Variable("HAD_TLS_CERT", PATH, "", "certificate of this member; with HAD_TLS_KEY and HAD_TLS_CA: mutual TLS; read again at a reload", change=LIVE),
     Variable("HAD_TLS_KEY", PATH, "", "its private key", change=LIVE),
     Variable("HAD_TLS_CA", PATH, "", "certificates that sign the members'", change=LIVE),

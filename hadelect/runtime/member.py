@@ -24,7 +24,7 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event, ForeignControllee, Handover, ReadinessChanged, Reloaded
+from hadelect.core.events import Event, ForeignControllee, Handover, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import Controllee, Hello, Message
@@ -70,9 +70,10 @@ from hadelect.runtime.net.transport import (
     strict_server,
 )
 from hadelect.runtime.net.wire import Wire
-from hadelect.runtime.readiness import keep_asking
+from hadelect.runtime.readiness import Readiness, keep_asking
 from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
+from hadelect.runtime.service_address import KeeperDeps, keeper_of
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.collector_ad import CollectorAd
@@ -129,6 +130,7 @@ class Member:
         own = own_rules(prepared.config, prepared.store.found.record, prepared.membership.voters)
         self.driver = Driver(own, around.core, around.crashed)
         self.hear = self.driver.hear
+        self._readiness = Readiness(self.hear)
         self._supervisor: SupervisorLink | None = None
         self.config = prepared.config
         self._reloads = Reloader(self, around.read or (lambda: prepared.config))
@@ -176,8 +178,9 @@ class Member:
         self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(self._program, self._on_foreign)
-        watchdog = around.systemd.watchdog_seconds
-        interval = min(driver.SECONDS, watchdog or driver.SECONDS)
+        keeps = KeeperDeps(self.driver, self._readiness.teller(), self._hand_over, self.log.warning)
+        self._address = keeper_of(config, keeps)
+        interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
 
     # --- start and stop ------------------------------------------------------------------------
@@ -211,7 +214,7 @@ class Member:
         beside = self._replication
         alarm = LeadsBeside(self.peers.with_condor_had, self.log.warning)
         some = (self.recorder, events, self.watchers, self._pulse, self._ad, alarm, beside)
-        watching = tuple(observer for observer in some if observer is not None)
+        watching = tuple(observer for observer in (*some, self._address) if observer is not None)
         world = World(self, self.datagrams, store, supervisor, watching, beside)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
@@ -233,7 +236,9 @@ class Member:
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._task(self._ad.keep())
             config, state = lambda: self.config, lambda: self.driver.state
-            self._task(keep_asking(config, state, self._ready, self._hand_over))
+            self._task(keep_asking(config, state, self._readiness.teller(), self._hand_over))
+        if self._address is not None:
+            self._task(self._address.keep())
         lasting = set(self._tasks)
         while not self.driver.ended.done():
             waited = {self.driver.ended, *lasting}
@@ -287,10 +292,6 @@ class Member:
         self.hear(
             ForeignControllee(f"{words}: stop it, and disable its own service" if pid else "")
         )
-
-    def _ready(self, because: str) -> None:
-        if because != self.driver.state.fitness.unready:
-            self.hear(ReadinessChanged(because))
 
     async def _hand_over(self, to: str, because: str) -> bool:
         answer = await self.driver.ask(
@@ -376,6 +377,7 @@ class Member:
         warnings = [
             *self._still_true(self._facts.warnings),
             *filter(None, own + files),
+            *filter(None, self._address.warnings if self._address else ()),
             *self._for_next_start(),
             *outdated_program(self.rules, self.driver.state.controllee),
         ]
@@ -390,6 +392,8 @@ class Member:
         facts = replace(self._facts, warnings=tuple(warnings), other_files=other_files)
         reply = status_of(facts, digests, self.driver.state, self.driver.now)
         reply.replication = self._hello.replication
+        if address := self.config.service_address:
+            reply.service_address = str(address.interface)
         return reply
 
     def _still_true(self, warnings: tuple[str, ...]) -> list[str]:

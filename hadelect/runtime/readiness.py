@@ -11,10 +11,12 @@ import asyncio
 import os
 import subprocess
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config, ErrandSpec
+from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.state import State
 from hadelect.runtime import collectors
 from hadelect.runtime.threads import in_a_daemon_thread
@@ -26,6 +28,28 @@ NEGOTIATOR = "condor_negotiator"
 
 Tell = Callable[[str], None]  # Gets why the scheduler would be of no use here; "" = it would.
 HandOver = Callable[[str, str], Awaitable[bool]]  # To whom, and why. Whether it was accepted.
+
+
+class Readiness:
+    """Several parts may find this member not ready. The core hears the first reason."""
+
+    def __init__(self, hear: Callable[[Event], None]) -> None:
+        self._hear = hear
+        self._reasons: list[str] = []
+
+    def teller(self) -> Tell:
+        """For one more part."""
+        self._reasons.append("")
+        return partial(self._tell, len(self._reasons) - 1)
+
+    def _tell(self, part: int, because: str) -> None:
+        before = self._first()
+        self._reasons[part] = because
+        if self._first() != before:
+            self._hear(ReadinessChanged(self._first()))
+
+    def _first(self) -> str:
+        return next(filter(None, self._reasons), "")
 
 
 async def keep_asking(

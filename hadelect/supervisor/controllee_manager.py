@@ -15,7 +15,7 @@ import hashlib
 import os
 import time
 
-from hadelect.supervisor import death_notice
+from hadelect.supervisor import death_notice, netlink
 from hadelect.supervisor.external import was_found, why_not_gone
 from hadelect.supervisor.fence import KillLoop
 from hadelect.supervisor.linux import GONE, boottime_ms
@@ -395,9 +395,18 @@ class ControlleeManager:
     def _give_notice(self) -> None:
         """Tell every peer that the dead daemon's leadership is over, with its secret as proof."""
         term, spec = self._terms.term, self.spec
+        if spec and spec.address:
+            _remove_address(spec.address)  # First: the next leader takes it at once.
         if term and spec:
             secret = self._terms.release(term)
             self._notices.send(death_notice.released(spec.pool, spec.member, term, secret))
+
+
+def _remove_address(ip: bytes) -> None:
+    try:
+        netlink.remove(ip)
+    except OSError:
+        return  # Its lifetime ends it.
 
 
 # --- Terms and secrets ---

@@ -69,6 +69,11 @@ def _checked(name: str, result: int) -> int:
     return result
 
 
+def send_to(fd: int, data: bytes, address: bytes) -> None:
+    """sendto(2), with a struct sockaddr as it is."""
+    _call("sendto", fd, data, ctypes.c_size_t(len(data)), 0, address, len(address))
+
+
 def lacks() -> str:
     """What hadelect needs and this machine does not have, with the remedy; "" = nothing."""
     try:

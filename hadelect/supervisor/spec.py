@@ -71,7 +71,7 @@ class Spec:
     __slots__ = (
         *("state_dir", "pool", "member", "controllee", "argv", "environment", "user"),
         *("stop_signal", "stop_timeout_ms", "start_grace_ms", "fence", "may_be_unfenced"),
-        *("external", "state_lock"),
+        *("external", "state_lock", "address"),
     )
 
     def __init__(self, body: Body) -> None:
@@ -83,6 +83,7 @@ class Spec:
         self._set_program(body)
         self.external = optional_external(body.get("external"), self.environment_of)
         self.state_lock = text(body, "state_lock")  # A path; "" if no state is replicated.
+        self.address = service_address(body)
         self.adjust(body)
         self.fence = text(body, "fence")  # auto or one of KINDS.
         self.may_be_unfenced = truth(body, "may_be_unfenced")
@@ -149,6 +150,14 @@ class Spec:
         )
         kept.pop("HADELECT_HOOK", None)  # In case a hook of another pool has started us.
         return {k: v for k, v in kept.items() if k not in NOT_FOR_CONTROLLEES}
+
+
+def service_address(body: Body) -> bytes:
+    """HAD_SERVICE_ADDRESS as the kernel has it; empty = there is none."""
+    try:
+        return bytes.fromhex(text(body, "address")) if "address" in body else b""
+    except ValueError:
+        raise JunkError("address: hexadecimal digits are needed") from None
 
 
 def environment_pairs(body: Body) -> dict[str, str]:

@@ -216,6 +216,14 @@ class Lan:
                     rules.append(f"add rule inet forgot {way} {ports} drop")
         run("nsenter", door, "nft", "; ".join(rules))
 
+    def ipv6(self, number: int) -> str:
+        return f"fd77::{number}"
+
+    def add_ipv6(self) -> None:
+        """A second address for each host; private, as those of IPv4."""
+        for number in self.numbers:
+            ip(self.namespace(number), f"addr add {self.ipv6(number)}/64 dev eth0 nodad")
+
     def _station(self, number: int, mac: str) -> str:
         return f"neigh replace {self.address(number)} lladdr {mac} dev eth0 nud permanent"
 

@@ -391,6 +391,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "arbitration": reply.arbitration or None,
         "promise": reply.promise or None,
         "paused": _paused_dict(reply.paused) if reply.HasField("paused") else None,
+        "service_address": reply.service_address or None,
         "answered_by": reply.answered_by or None,
         "members": [_member_dict(row) for row in reply.members],
         "warnings": list(reply.warnings),

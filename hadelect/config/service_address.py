@@ -1,0 +1,51 @@
+"""HAD_SERVICE_ADDRESS: its text, and its checks."""
+
+import ipaddress
+import re
+
+from hadelect.config.errors import Refused
+from hadelect.config.model import Config, ServiceAddress
+from hadelect.config.values import Settings, is_literal, usual_remedy
+
+NAME = "HAD_SERVICE_ADDRESS"
+SHORTEST_LEASE = 2.0  # Seconds. With a shorter one the kernel may remove the address too late.
+
+
+def parse(text: str) -> ServiceAddress:
+    """As keepalived and `ip` write it. Raises Refused."""
+    found = re.fullmatch(r"([0-9a-f:.]+/[0-9]+)(?:\s+dev\s+([\w.-]{1,15}))?", text, re.IGNORECASE)
+    try:
+        interface = ipaddress.ip_interface(found[1] if found else "")
+    except ValueError:
+        remedy = usual_remedy(text) or "write 10.0.0.100/24, or 10.0.0.100/24 dev eth0"
+        raise Refused("must be one address with the length of its prefix", remedy) from None
+    ip, network = interface.ip, interface.network
+    ends = (network.network_address, network.broadcast_address) if network.num_addresses > 2 else ()
+    if ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip in ends:
+        raise Refused("is no address of a machine", "choose a free address in the members' subnet")
+    return ServiceAddress(interface, (found and found[2]) or "")
+
+
+def service_address_of(settings: Settings) -> ServiceAddress | None:
+    text = settings.text(NAME)
+    try:
+        return parse(text) if text else None
+    except Refused as refused:
+        settings.error(NAME, refused.allowed, refused.remedy)
+        return None
+
+
+def check(settings: Settings, config: Config) -> None:
+    if config.service_address is None:
+        return
+    ip = config.service_address.interface.ip
+    for entry in config.voters:
+        if is_literal(entry.host) and ipaddress.ip_address(entry.host) == ip:
+            settings.error(NAME, f"is the address of {entry.name}", "choose a free one")
+    if config.lease < SHORTEST_LEASE and config.arbitration != "none":
+        settings.warn(
+            NAME,
+            "if all of hadelect is killed or frozen, the address may stay a second longer than"
+            f" a lease of {config.lease:g} s",
+            f"set HAD_LEASE_DURATION to {SHORTEST_LEASE:g} or more",
+        )

@@ -1,0 +1,122 @@
+"""The network devices and addresses of this machine, through rtnetlink(7). Errors are OSError.
+
+An address that we add always has a lifetime, so the kernel removes it unless somebody renews it.
+One without a lifetime is the administrator's: `remove` leaves it alone.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import struct
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22
+_REQUEST, _ACK, _DUMP, _CREATE_OR_REPLACE = 0x1, 0x4, 0x300, 0x500
+_IFLA_ADDRESS, _IFLA_BROADCAST, _IFLA_NAME = 1, 2, 3
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 6, 8
+_NO_DAD, _PERMANENT, _NO_PREFIX_ROUTE = 0x2, 0x80, 0x200
+_UP_WITH_CARRIER = 0x10001
+_HEADER, _LINK, _ADDRESS = struct.Struct("IHHII"), struct.Struct("BxHiII"), struct.Struct("BBBBI")
+
+
+class Device:
+    __slots__ = ("broadcast", "hardware", "index", "is_up", "kind", "name")
+
+    def __init__(self, message: bytes) -> None:
+        _, kind, index, flags, _ = _LINK.unpack_from(message)
+        found = _attributes(message[_LINK.size :])
+        self.index: int = index
+        self.kind: int = kind  # ARP's hardware type: 1 Ethernet, 32 InfiniBand.
+        self.name = os.fsdecode(found[_IFLA_NAME].rstrip(b"\0"))
+        self.is_up: bool = flags & _UP_WITH_CARRIER == _UP_WITH_CARRIER
+        self.hardware = found.get(_IFLA_ADDRESS, b"")
+        self.broadcast = found.get(_IFLA_BROADCAST, b"")
+
+
+class Assigned:
+    """An address on a device."""
+
+    __slots__ = ("device", "ip", "is_permanent", "prefix")
+
+    def __init__(self, message: bytes) -> None:
+        _, prefix, flags, _, device = _ADDRESS.unpack_from(message)
+        found = _attributes(message[_ADDRESS.size :])
+        self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # 4 or 16 bytes.
+        self.prefix: int = prefix
+        self.device: int = device
+        self.is_permanent = bool(flags & _PERMANENT)
+
+
+def devices() -> list[Device]:
+    return [Device(message) for message in _ask(_GET_LINK, _DUMP, bytes(_LINK.size))]
+
+
+def addresses() -> list[Assigned]:
+    return [Assigned(message) for message in _ask(_GET_ADDRESS, _DUMP, bytes(_ADDRESS.size))]
+
+
+def add(ip: bytes, prefix: int, device: int, seconds: int, *, has_route: bool) -> None:
+    """Add the address for so long, or renew it. `has_route`: its subnet has one already.
+
+    An IPv6 address is never preferred, or the members' own connections would come from it.
+    """
+    is_v6 = len(ip) == 16
+    lifetimes = struct.pack("IIII", 0 if is_v6 else seconds, seconds, 0, 0)
+    flags = struct.pack("I", _NO_DAD * is_v6 | _NO_PREFIX_ROUTE * has_route)
+    more = _attribute(_IFA_CACHEINFO, lifetimes) + _attribute(_IFA_FLAGS, flags)
+    _ask(_NEW_ADDRESS, _ACK | _CREATE_OR_REPLACE, _named(ip, prefix, device) + more)
+
+
+def remove(ip: bytes) -> bool:
+    """Remove it from every device where it has a lifetime. Returns whether it was there."""
+    ours = [one for one in addresses() if one.ip == ip and not one.is_permanent]
+    for one in ours:
+        try:
+            _ask(_DELETE_ADDRESS, _ACK, _named(ip, one.prefix, one.device))
+        except OSError as error:
+            if error.errno != errno.EADDRNOTAVAIL:  # Its lifetime has just ended.
+                raise
+    return bool(ours)
+
+
+def _named(ip: bytes, prefix: int, device: int) -> bytes:
+    family = socket.AF_INET6 if len(ip) == 16 else socket.AF_INET
+    head = _ADDRESS.pack(family, prefix, 0, 0, device)
+    return head + _attribute(_IFA_LOCAL, ip) + _attribute(_IFA_ADDRESS, ip)
+
+
+def _attribute(kind: int, value: bytes) -> bytes:
+    """All our values are a multiple of four bytes long."""
+    return struct.pack("HH", 4 + len(value), kind) + value
+
+
+def _attributes(data: bytes) -> dict[int, bytes]:
+    return {struct.unpack_from("H", one, 2)[0]: one[4:] for one in _records(data, "H")}
+
+
+def _records(data: bytes, length_format: str) -> Iterator[bytes]:
+    """Each begins with its length, and is padded to four bytes."""
+    at = 0
+    while at < len(data):
+        (length,) = struct.unpack_from(length_format, data, at)
+        yield data[at : at + length]
+        at += max(4, (length + 3) & ~3)
+
+
+def _ask(kind: int, flags: int, body: bytes) -> list[bytes]:
+    answers: list[bytes] = []
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        kernel.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | flags, 1, 0) + body)
+        while True:
+            for message in _records(kernel.recv(1 << 16), "I"):
+                if _HEADER.unpack_from(message)[1] not in (_ERROR, _DONE):
+                    answers.append(message[_HEADER.size :])
+                elif number := -struct.unpack_from("i", message, _HEADER.size)[0]:
+                    raise OSError(number, os.strerror(number))
+                else:
+                    return answers
