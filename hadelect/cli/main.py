@@ -25,6 +25,7 @@ COMMANDS = {
     "history": ("hadelect.cli.history", "history", "Show what changed, when and why."),
     "replay": ("hadelect.cli.replay", "replay", "Replay what a flight recorder kept."),
     "handover": ("hadelect.cli.admin", "handover", "Move the leadership, planned, no overlap."),
+    "drill": ("hadelect.cli.drill", "drill", "Prove that every member can run the scheduler."),
     "drain": ("hadelect.cli.admin", "drain", "Keep a member from leading."),
     "undrain": ("hadelect.cli.admin", "undrain", "Let a drained member lead again."),
     "retry": ("hadelect.cli.admin", "retry", "Forget a member's failures, once repaired."),

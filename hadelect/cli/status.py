@@ -39,7 +39,7 @@ from hadelect.config.values import address
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
 from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, is_held_back, judge_pool
-from hadelect.runtime.admin.status import explain_dict, status_dict
+from hadelect.runtime.admin.status import explain_dict, stamp_of, status_dict
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # Of the age on the screen, per second.
@@ -265,10 +265,24 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     parts: list[RenderableType] = [_headline(view, health)]
     parts += [Text(line, style=_COLOURS[health.code]) for line in health.fault_lines()]
     parts.append(Members(view, view.answered_by if local else ""))
+    if proved := _proved(view):
+        parts.append(Text(proved))
     if view.service_address:
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
     parts += [Text(f"warning: {text}", style="yellow") for text in view.warnings]
     return Group(*parts)
+
+
+def _proved(view: StatusReply) -> str:
+    """When the members last passed a drill; "" if nobody answers."""
+    days: dict[str, list[str]] = {}
+    for row in view.members:
+        if view.answered_by and not row.witness:
+            day = stamp_of(row.proved_at).partition("T")[0] if row.proved_at else "never"
+            days.setdefault(day, []).append(row.member)
+    named = (f"{' '.join(names)} {day}" for day, names in days.items())
+    when = ", ".join(named if len(days) > 1 else days)
+    return when and f"passed `hadelect drill`: {when}"
 
 
 def _headline(view: StatusReply, health: Health) -> RenderableType:

@@ -189,11 +189,6 @@ def _uses_lock(settings: Settings) -> bool:
     return settings.word("HAD_ARBITRATION") == "lock"
 
 
-def _shared_state(settings: Settings) -> tuple[Path, ...]:
-    is_named = _uses_lock(settings) and settings.is_set("STATE_FILE")
-    return settings.paths("STATE_FILE") if is_named else ()
-
-
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
     """The settings of `hadelect monitor`. Raises ConfigError."""
     settings = _settings(path, sets, None, own_entry.this_host())
@@ -339,7 +334,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         max_history=settings.size("MAX_HAD_HISTORY"),
         max_flight=_max_flight(settings),
         lock_file=settings.path("HAD_LOCK_FILE"),
-        shared_state=_shared_state(settings),
+        state_files=settings.paths("STATE_FILE") if settings.is_set("STATE_FILE") else (),
         service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),

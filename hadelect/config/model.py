@@ -154,7 +154,7 @@ class Config:
     max_history: int = 4_000_000  # Bytes; 0 = no limit.
     max_flight: int = 16_000_000  # Bytes of the flight recorder's files; 0 = off.
     lock_file: Path | None = None  # HAD_LOCK_FILE.
-    shared_state: tuple[Path, ...] = ()  # Mode lock: STATE_FILE, if somebody has set it.
+    state_files: tuple[Path, ...] = ()  # STATE_FILE, if somebody has set it.
     service_address: ServiceAddress | None = None
     replication: ReplicationSpec | None = None  # None = no state is replicated to this member.
     max_lag: float = 300.0  # REPLICATION_MAX_LAG, by which a witness judges the others' copies.

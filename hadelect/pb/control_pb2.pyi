@@ -1,4 +1,5 @@
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
@@ -79,7 +80,7 @@ class PoolProposal(_message.Message):
     def __init__(self, members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., lease_seconds: _Optional[float] = ...) -> None: ...
 
 class MemberStatus(_message.Message):
-    __slots__ = ("member", "priority", "primary", "role", "reachable", "fit", "unfit_because", "drained", "term", "last_heard_seconds", "version", "config_digest", "witness", "controllee", "mute", "leader", "hears", "replica", "drained_because", "unready_because")
+    __slots__ = ("member", "priority", "primary", "role", "reachable", "fit", "unfit_because", "drained", "term", "last_heard_seconds", "version", "config_digest", "witness", "controllee", "mute", "leader", "hears", "replica", "drained_because", "unready_because", "proved_at")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +101,7 @@ class MemberStatus(_message.Message):
     REPLICA_FIELD_NUMBER: _ClassVar[int]
     DRAINED_BECAUSE_FIELD_NUMBER: _ClassVar[int]
     UNREADY_BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    PROVED_AT_FIELD_NUMBER: _ClassVar[int]
     member: str
     priority: int
     primary: bool
@@ -120,7 +122,8 @@ class MemberStatus(_message.Message):
     replica: ReplicaStatus
     drained_because: str
     unready_because: str
-    def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ...) -> None: ...
+    proved_at: int
+    def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., proved_at: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
     __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings")
@@ -265,6 +268,47 @@ class RestartRequest(_message.Message):
     operator: str
     wait_seconds: float
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ...) -> None: ...
+
+class DrillRequest(_message.Message):
+    __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator")
+    class Step(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        UNSPECIFIED: _ClassVar[DrillRequest.Step]
+        JOIN: _ClassVar[DrillRequest.Step]
+        SAVE: _ClassVar[DrillRequest.Step]
+        RUNS: _ClassVar[DrillRequest.Step]
+        IS_WELL: _ClassVar[DrillRequest.Step]
+        STAYS: _ClassVar[DrillRequest.Step]
+        LEAVE: _ClassVar[DrillRequest.Step]
+    UNSPECIFIED: DrillRequest.Step
+    JOIN: DrillRequest.Step
+    SAVE: DrillRequest.Step
+    RUNS: DrillRequest.Step
+    IS_WELL: DrillRequest.Step
+    STAYS: DrillRequest.Step
+    LEAVE: DrillRequest.Step
+    class ProvedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    ID_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    SECONDS_FIELD_NUMBER: _ClassVar[int]
+    HOME_FIELD_NUMBER: _ClassVar[int]
+    PROVED_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    member: str
+    step: DrillRequest.Step
+    seconds: float
+    home: str
+    proved: _containers.ScalarMap[str, int]
+    operator: str
+    def __init__(self, id: _Optional[str] = ..., member: _Optional[str] = ..., step: _Optional[_Union[DrillRequest.Step, str]] = ..., seconds: _Optional[float] = ..., home: _Optional[str] = ..., proved: _Optional[_Mapping[str, int]] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class ReloadRequest(_message.Message):
     __slots__ = ("operator",)

@@ -89,6 +89,11 @@ class ControlStub:
                 request_serializer=hadelect_dot_pb_dot_control__pb2.ReloadRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_control__pb2.ReloadReply.FromString,
                 _registered_method=True)
+        self.Drill = channel.unary_unary(
+                '/hadelect.v1.Control/Drill',
+                request_serializer=hadelect_dot_pb_dot_control__pb2.DrillRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
+                _registered_method=True)
 
 
 class ControlServicer:
@@ -171,6 +176,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Drill(self, request, context):
+        """One step of `hadelect drill`, on one member.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -228,6 +240,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.Reload,
                     request_deserializer=hadelect_dot_pb_dot_control__pb2.ReloadRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_control__pb2.ReloadReply.SerializeToString,
+            ),
+            'Drill': grpc.unary_unary_rpc_method_handler(
+                    servicer.Drill,
+                    request_deserializer=hadelect_dot_pb_dot_control__pb2.DrillRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_control__pb2.CommandReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -527,6 +544,33 @@ class Control:
             '/hadelect.v1.Control/Reload',
             hadelect_dot_pb_dot_control__pb2.ReloadRequest.SerializeToString,
             hadelect_dot_pb_dot_control__pb2.ReloadReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Drill(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.Control/Drill',
+            hadelect_dot_pb_dot_control__pb2.DrillRequest.SerializeToString,
+            hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -379,6 +379,12 @@ class AdoptRequest(_message.Message):
     operator: str
     def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
+class SaveRequest(_message.Message):
+    __slots__ = ("operator",)
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    operator: str
+    def __init__(self, operator: _Optional[str] = ...) -> None: ...
+
 class AcceptRequest(_message.Message):
     __slots__ = ("what", "reason", "operator")
     WHAT_FIELD_NUMBER: _ClassVar[int]

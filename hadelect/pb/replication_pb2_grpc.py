@@ -145,6 +145,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.AcceptRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
                 _registered_method=True)
+        self.Save = channel.unary_unary(
+                '/hadelect.v1.State/Save',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.SaveRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+                _registered_method=True)
         self.Forget = channel.unary_unary(
                 '/hadelect.v1.State/Forget',
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetRequest.SerializeToString,
@@ -195,6 +200,13 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Save(self, request, context):
+        """A saved copy of the newest version, before a drill.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Forget(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -232,6 +244,11 @@ def add_StateServicer_to_server(servicer, server):
             'Accept': grpc.unary_unary_rpc_method_handler(
                     servicer.Accept,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.AcceptRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
+            ),
+            'Save': grpc.unary_unary_rpc_method_handler(
+                    servicer.Save,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.SaveRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
             ),
             'Forget': grpc.unary_unary_rpc_method_handler(
@@ -403,6 +420,33 @@ class State:
             target,
             '/hadelect.v1.State/Accept',
             hadelect_dot_pb_dot_replication__pb2.AcceptRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Save(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.State/Save',
+            hadelect_dot_pb_dot_replication__pb2.SaveRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
             options,
             channel_credentials,

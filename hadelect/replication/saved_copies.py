@@ -5,7 +5,7 @@
     aside/7.42-files/…       live files that differed from that version
 
 A copy that has its final name is whole and on disk. Only an operator deletes one, except for the
-leftovers of failovers.
+leftovers of failovers and the copies of old drills.
 """
 
 import contextlib

@@ -1,6 +1,7 @@
 """Saves what a piece of work is about to replace, as core/replication/saving.py says."""
 
 import contextlib
+import dataclasses
 import time
 from collections.abc import Callable, Iterator
 
@@ -21,6 +22,8 @@ from hadelect.replication.snapshot import PathsToCheck, Snapshot
 from hadelect.replication.store_parts import StoreParts
 
 RANK = (Concern.LEFTOVER, Concern.KEPT, Concern.ALARM)
+DRILL = "drill-"  # How the names of a drill's copies begin.
+DRILLS_KEPT = 3  # The drill before may have damaged the state.
 
 
 class Saver:
@@ -71,6 +74,17 @@ class Saver:
             return self._save(lambda: kept_version(self._parts.reader, version), how)
         except GoneError:
             return False
+
+    def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
+        """Older copies of drills make way for it. Also raises GoneError."""
+        self._parts.reader.forget()
+        source = kept_version(self._parts.reader, version)
+        named = dataclasses.replace(source, name=f"{DRILL}{source.name}")
+        copy = self._copies.save(named, Save(because, Concern.KEPT))
+        older = [one for one in self._copies.all() if one.name.startswith(DRILL) and one != copy]
+        for one in older[: 1 - DRILLS_KEPT]:
+            self._copies.forget(one.name)
+        return copy
 
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Save the live files, unless these versions or a saved copy have all that is in them."""

@@ -327,6 +327,17 @@ class StateService(StateServicer):
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=text)
 
+    async def Save(self, request: pb.SaveRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        because = reason("saved before a drill", request.operator)
+        try:
+            copy = await self._worker.do(lambda: self._store.save_for_drill(because))
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        await self._view.refreshed()
+        text = f"the state is saved as {copy.name}" if copy else "there is no state to save yet"
+        return pb.OrderReply(ok=True, text=text)
+
     async def Forget(self, request: pb.ForgetRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
         try:

@@ -618,6 +618,14 @@ class Store:
         self._note_directory(for_good=True)
         return line
 
+    def save_for_drill(self, because: str) -> SavedCopy | None:
+        """Save the held version, if there is one. Raises GoneError, NoRoomToSaveError."""
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        if held is None or not held.size:
+            return None
+        with store_errors("the saved copy"):
+            return self._saver.for_drill(held, because)
+
     @property
     def just_saved(self) -> list[SavedCopy]:
         """What the last piece of work has saved; the live files first."""

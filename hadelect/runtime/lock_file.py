@@ -205,7 +205,7 @@ class LockFiles:
 
         Without STATE_FILE, the state is taken to lie on the file system of the lock.
         """
-        places = self._config.shared_state
+        places = self._config.state_files
         try:
             for place in places or (self._lock_file,):
                 if mount := unmounted(place):

@@ -32,11 +32,12 @@ from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.state import Decision, State
 from hadelect.core.text import change, explained, happening, line, stranger, unfenced
 from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis, Name, Role, Rules
-from hadelect.pb.control_pb2 import CommandReply, StatusReply
+from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver
 from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
+from hadelect.runtime.admin.drill import Drill, DrillDeps
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView, served
 from hadelect.runtime.admin.status import (
     Facts,
@@ -73,7 +74,7 @@ from hadelect.runtime.net.wire import Wire
 from hadelect.runtime.readiness import Readiness, keep_asking
 from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
-from hadelect.runtime.service_address import KeeperDeps, keeper_of
+from hadelect.runtime.service_address import Keeper, KeeperDeps
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.collector_ad import CollectorAd
@@ -155,6 +156,7 @@ class Member:
         warnings = tuple(text for text in config.warnings if text != said)
         self._facts = Facts(rules, __version__, config.digest, file_of(config), warnings)
         self.watchers = Watchers(rules, self.status)
+        self._drill = self._new_drill()
         deps = CommandDeps(
             self.driver,
             wire,
@@ -163,6 +165,7 @@ class Member:
             self.status,
             self._command_timeout,
             self._reloads.reload,
+            self._drill.step,
         )
         self._commands = commands = Commands(deps)
         store = prepared.store
@@ -178,10 +181,23 @@ class Member:
         self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(self._program, self._on_foreign)
-        keeps = KeeperDeps(self.driver, self._readiness.teller(), self._hand_over, self.log.warning)
-        self._address = keeper_of(config, keeps)
+        self._address = self._new_address_keeper()
         interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
+
+    def _new_drill(self) -> Drill:
+        async def hand_over(request: HandoverRequest) -> CommandReply:
+            return await self._commands.handover(request)
+
+        proofs, unready = self._prepared.proofs, self._readiness.teller()
+        return Drill(DrillDeps(self.driver, lambda: self.config, proofs, unready, hand_over))
+
+    def _new_address_keeper(self) -> Keeper | None:
+        address = self.config.service_address
+        if address is None or self.config.witness:
+            return None
+        unready = self._readiness.teller()
+        return Keeper(address, KeeperDeps(self.driver, unready, self._hand_over, self.log.warning))
 
     # --- start and stop ------------------------------------------------------------------------
 
@@ -214,7 +230,7 @@ class Member:
         beside = self._replication
         alarm = LeadsBeside(self.peers.with_condor_had, self.log.warning)
         some = (self.recorder, events, self.watchers, self._pulse, self._ad, alarm, beside)
-        watching = tuple(observer for observer in (*some, self._address) if observer is not None)
+        watching = tuple(one for one in (*some, self._address, self._drill) if one is not None)
         world = World(self, self.datagrams, store, supervisor, watching, beside)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
@@ -255,6 +271,7 @@ class Member:
             lock = self._lock
             await in_a_thread(lambda: lock.close(FAREWELL_SECONDS))
         self._pulse.stop()
+        self._drill.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -394,6 +411,8 @@ class Member:
         reply.replication = self._hello.replication
         if address := self.config.service_address:
             reply.service_address = str(address.interface)
+        for row in reply.members:
+            row.proved_at = self._prepared.proofs.times.get(row.member, 0)
         return reply
 
     def _still_true(self, warnings: tuple[str, ...]) -> list[str]:
@@ -548,6 +567,9 @@ class Member:
             peer = self.driver.state.peer(name)
             differs = bool(digest) and digest != own and reaches(self.rules, peer, self.driver.now)
             self.metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
+        self.metrics.proved.clear()
+        for name in self.rules.identity.members:
+            self.metrics.proved.labels(name).set(self._prepared.proofs.times.get(name, 0))
         dropped = self.metrics.lines_dropped
         dropped.labels("log").set(self.log.dropped)
         dropped.labels("history").set(self._prepared.history.dropped)

@@ -18,7 +18,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from hadelect.config.model import Config, ServiceAddress
+from hadelect.config.model import ServiceAddress
 from hadelect.config.service_address import SHORTEST_LEASE
 from hadelect.core.events import Event
 from hadelect.core.frozen import dataclass
@@ -262,8 +262,3 @@ class Keeper(Observer):
 def _ready_members(rules: Rules, state: State) -> list[str]:
     able = (peer for peer in state.peers if is_candidate_peer(rules, peer, state.now))
     return [peer.name for peer in able if peer.standing and not peer.standing.unready_because]
-
-
-def keeper_of(config: Config, deps: KeeperDeps) -> Keeper | None:
-    address = None if config.witness else config.service_address
-    return Keeper(address, deps) if address else None

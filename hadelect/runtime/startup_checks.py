@@ -16,6 +16,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.vocabulary import Rules
+from hadelect.runtime.admin.proofs import Proofs
 from hadelect.runtime.membership import Membership, in_force, proposed, rules_of, whose
 from hadelect.runtime.net import ports
 from hadelect.runtime.net.ports import Place, PortError
@@ -75,6 +76,7 @@ class Prepared:
     udp: socket.socket
     log: Log
     history: History
+    proofs: Proofs
 
 
 def prepare(config: Config) -> Prepared:
@@ -103,7 +105,9 @@ def prepare(config: Config) -> Prepared:
     rules = rules_of(config, voters.members, voters.witnesses)
     found_here = (*store.warnings, *(tls.warnings if tls else ()), members.warning)
     config = replace(config, warnings=(*config.warnings, *filter(None, found_here)))
-    return Prepared(config, rules, members, store, tls, place, udp, log, past)
+    return Prepared(
+        config, rules, members, store, tls, place, udp, log, past, Proofs(config.state_dir)
+    )
 
 
 def logged(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:

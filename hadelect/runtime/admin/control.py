@@ -27,6 +27,7 @@ from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
     CommandReply,
     DrainRequest,
+    DrillRequest,
     ExplainReply,
     ExplainRequest,
     HandoverRequest,
@@ -198,6 +199,7 @@ class CommandDeps:
     status: Callable[[], StatusReply]
     patience: Callable[[], float]  # Seconds for a handover when the operator names none.
     reload: Callable[[str], Awaitable[Outcome]]
+    drill: Callable[[DrillRequest], Awaitable[CommandReply]]
 
     async def channel(self, name: Name, seconds: float) -> grpc.aio.Channel:
         """A new connection to a member. `seconds`: for finding its address. Raises Unresolvable."""
@@ -284,6 +286,12 @@ class Commands:
             return await self._hold(request)
         return await self._forward_to(to, OperateRequest(hold=request))
 
+    async def drill(self, request: DrillRequest) -> CommandReply:
+        if request.member == self.me:
+            return await self._deps.drill(request)
+        wait = min(request.seconds, MAX_WAIT) + REPORT_SECONDS
+        return await self._forward_to(request.member, OperateRequest(drill=request), wait)
+
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
             return f"{self.me} is no member of this pool: type this on a member"
@@ -316,6 +324,8 @@ class Commands:
                 return await self._change_members(request.change_members)
             case "hold" if not request.hold.lost:
                 return await self._hold(request.hold)
+            case "drill":
+                return await self._deps.drill(request.drill)
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
@@ -708,6 +718,10 @@ class ControlService(ControlServicer):
     async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
         await self._require_socket(context)
         return await self._commands.restart(request)
+
+    async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.drill(request)
 
     async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
         await self._require_socket(context)

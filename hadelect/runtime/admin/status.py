@@ -448,6 +448,7 @@ def _member_dict(row: MemberStatus) -> dict[str, Any]:
         "version": row.version or None,
         "config_digest": row.config_digest or None,
         "witness": row.witness,
+        "proved_at": stamp_of(row.proved_at) if row.proved_at else None,
         "controllee": _controllee_dict(row.controllee),
         "replica": replica_dict(row),
     }

@@ -124,6 +124,9 @@ class Metrics:
             "certificate_expiry_timestamp_seconds", "Of HAD_TLS_CERT; +Inf without TLS."
         )
         self.certificate.set(NEVER)
+        self.proved = gauge(
+            "drill_passed_timestamp_seconds", "When it last passed a drill; 0: never.", "member"
+        )
         self.lines_dropped = gauge(
             "lines_dropped", "What a slow disk cost: log and history lines, flight blocks.", "of"
         )

@@ -1,0 +1,328 @@
+"""`hadelect drill`: each member runs the scheduler in turn, and the first leader last.
+
+The members' side is in runtime/admin/drill.py. It brings the scheduler back if this command dies.
+"""
+
+import asyncio
+import contextlib
+import json
+import secrets
+import sys
+import time
+from collections.abc import AsyncIterator
+from dataclasses import asdict, dataclass, field
+from typing import NoReturn
+
+import click
+
+from hadelect.cli.admin import if_interrupted, send
+from hadelect.cli.client import boottime, send_here
+from hadelect.cli.options import ConfigSource, config_options, format_option
+from hadelect.cli.output import Exit, Failure, PluginStatus, counted, print_line
+from hadelect.cli.status import Text, console, table_of
+from hadelect.cli.targets import pool_to_change
+from hadelect.config.model import PoolView
+from hadelect.pb.control_pb2 import (
+    CommandReply,
+    DrillRequest,
+    HandoverRequest,
+    StatusReply,
+    StatusRequest,
+)
+from hadelect.runtime.admin.health import RUNNING, Verdict, judge_pool
+
+LEASE_SECONDS = 8.0  # So long after this command's death the members end the drill.
+RENEW_SECONDS = 1.0
+ANSWER_SECONDS = 10.0
+SAVE_SECONDS = 600.0
+RETRY_SECONDS = 0.2
+SETTLE_SECONDS = 10.0  # After a move, the members may need so long to allow the next one.
+PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
+
+
+@dataclass(slots=True)
+class Trial:
+    """One member. The fields are keys of the JSON."""
+
+    member: str
+    verdict: str = NOT_TRIED
+    seconds_without_scheduler: float | None = None
+    because: str | None = None
+    remedy: str | None = None
+
+
+@dataclass(slots=True)
+class Report:
+    """The fields are keys of the JSON."""
+
+    status: str
+    summary: str
+    leader: str | None = None
+    saved: str | None = None
+    members: list[Trial] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+
+class CannotBegin(Exception):
+    """Nothing has moved. The text says why."""
+
+
+@click.command()
+@click.option("--yes", is_flag=True, help="Do not ask before it begins.")
+@click.option(
+    "--stay",
+    type=click.FloatRange(min=0, max=3600),
+    default=5.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long the scheduler must stay up on each member.",
+)
+@click.option(
+    "--wait",
+    type=click.FloatRange(min=1, max=3600),
+    default=60.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long a move, a start and the first probe may each take.",
+)
+@format_option
+@config_options
+def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) -> NoReturn:
+    """Prove that every member can run the scheduler.
+
+    It saves a copy of the state, hands the scheduler to each member in turn, waits until it stays
+    up and its probe passes, and returns it. At the first failure it returns it at once. Each move
+    is a planned one, and is never forced.
+
+    Exit code: 0 all passed, 1 passed with a warning, 2 a member failed, 3 it could not begin.
+    """
+    try:
+        pool = pool_to_change(source)
+        view = asyncio.run(_healthy(pool))
+        if not yes:
+            _confirm(view)
+        report = asyncio.run(Drill(pool, view, stay, wait).run())
+    except (CannotBegin, Failure) as error:
+        if isinstance(error, Failure) and error.exit_code == Exit.INTERRUPTED:
+            raise
+        report = Report("unknown", f"nothing was moved: {error}")
+    _print(report, form)
+    sys.exit(PluginStatus[report.status.upper()])
+
+
+async def _status(pool: PoolView) -> StatusReply:
+    view: StatusReply = await send_here(pool.control_socket, StatusRequest(), ANSWER_SECONDS)
+    return view
+
+
+async def _healthy(pool: PoolView) -> StatusReply:
+    """It waits a moment: the pool may just have been started. Raises CannotBegin, Failure."""
+    until = boottime() + SETTLE_SECONDS
+    while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
+        if boottime() > until:
+            faults = "; ".join(health.faults or (health.line,))
+            raise CannotBegin(f"a drill needs a healthy pool: {faults}")
+        await asyncio.sleep(RETRY_SECONDS)
+    if len(_turns(view)) < 2:
+        raise CannotBegin("the pool has only one member that may lead")
+    return view
+
+
+def _turns(view: StatusReply) -> list[str]:
+    members = [row.member for row in view.members if not row.witness]
+    return sorted(members, key=lambda name: name == view.leader)
+
+
+def _confirm(view: StatusReply) -> None:
+    """Raises CannotBegin."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise CannotBegin("without a terminal, add --yes")
+    name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
+    print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
+    print_line(
+        "A mistake in its configuration that all members share would leave it down.", err=True
+    )
+    if not click.confirm("Begin?", err=True):
+        raise CannotBegin("you said no")
+
+
+class Drill:
+    def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
+        self._pool, self._stay, self._wait = pool, stay, wait
+        self._id = secrets.token_hex(8)
+        self._home = view.leader
+        self._voters = [row.member for row in view.members]
+        self._trials = [Trial(name) for name in _turns(view)]
+        self._proved: dict[str, int] = {}
+        self._report = Report("ok", "", members=self._trials)
+
+    async def run(self) -> Report:
+        """Raises CannotBegin, Failure."""
+        back = f"the scheduler returns to {self._home} by itself; see `hadelect status`"
+        with if_interrupted(back):
+            try:
+                async with self._lease():
+                    await self._prepare()
+                    await self._take_turns()
+            except CannotBegin:
+                await self._leave()
+                raise
+            self._report.warnings = await self._leave()
+            return await self._judged()
+
+    # --- Talking to the members ---
+
+    async def _step(self, member: str, step: DrillRequest.Step, seconds: float = 0) -> CommandReply:
+        request = DrillRequest(
+            id=self._id,
+            member=member,
+            step=step,
+            home=self._home,
+            seconds=seconds,
+            proved=self._proved,
+        )
+        return await self._send(request, seconds + ANSWER_SECONDS)
+
+    async def _send(self, request: DrillRequest | HandoverRequest, seconds: float) -> CommandReply:
+        """The member on this machine may go away; that is a failure like any other."""
+        try:
+            return await send(self._pool, request, seconds)
+        except Failure as failure:
+            if failure.exit_code == Exit.INTERRUPTED:
+                raise asyncio.CancelledError from None
+            return CommandReply(ok=False, text=failure.message, late=True)
+
+    async def _on_all(self, step: DrillRequest.Step, seconds: float = 0) -> list[str]:
+        """Returns what went wrong."""
+        replies = await asyncio.gather(*(self._step(name, step, seconds) for name in self._voters))
+        named = zip(self._voters, replies, strict=True)
+        return [f"{name}: {reply.text}" for name, reply in named if not reply.ok]
+
+    @contextlib.asynccontextmanager
+    async def _lease(self) -> AsyncIterator[None]:
+        if refusals := await self._on_all(DrillRequest.JOIN, LEASE_SECONDS):
+            raise CannotBegin(refusals[0])
+        renewals = [asyncio.create_task(self._renew(name)) for name in self._voters]
+        try:
+            yield
+        finally:
+            for task in renewals:
+                task.cancel()
+            await asyncio.wait(renewals)
+            if (drill := asyncio.current_task()) and drill.cancelling():  # Ctrl-C: end it soon.
+                await self._on_all(DrillRequest.JOIN, RENEW_SECONDS)
+
+    async def _renew(self, member: str) -> None:
+        while True:
+            await asyncio.sleep(RENEW_SECONDS)
+            await self._step(member, DrillRequest.JOIN, LEASE_SECONDS)
+
+    async def _leave(self) -> list[str]:
+        return await self._on_all(DrillRequest.LEAVE)
+
+    # --- The drill ---
+
+    async def _prepare(self) -> None:
+        """A scheduler whose probe does not pass now may not start again. Raises CannotBegin."""
+        reply = await self._step(self._home, DrillRequest.IS_WELL, self._wait)
+        if reply.ok:
+            reply = await self._step(self._home, DrillRequest.SAVE, SAVE_SECONDS)
+        if not reply.ok:
+            raise CannotBegin(f"{self._home}: {reply.text}")
+        self._report.saved = f"{self._home}: {reply.text}"
+        _progress(self._report.saved)
+
+    async def _take_turns(self) -> None:
+        working = self._home
+        for trial in self._trials:
+            await self._try(trial)
+            if trial.verdict == FAILED:
+                _progress(f"{trial.member}: failed")
+                await self._return(working if trial.member == self._home else self._home)
+                return
+            working = trial.member
+
+    async def _try(self, trial: Trial) -> None:
+        name = trial.member
+        _progress(f"{name}: takes over")
+        began, reply = await self._hand_over(name)
+        if not (reply.ok or reply.late):
+            trial.verdict, trial.because = FAILED, f"the handover was refused: {reply.text}"
+            trial.remedy = f"see `hadelect explain {name}`"
+            return
+        reply = await self._step(name, DrillRequest.RUNS, self._wait)
+        if reply.ok:
+            trial.seconds_without_scheduler = round(boottime() - began, 2)
+            _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; is it well?")
+            reply = await self._step(name, DrillRequest.IS_WELL, self._wait)
+        if reply.ok:
+            reply = await self._step(name, DrillRequest.STAYS, self._stay)
+        if reply.ok:
+            trial.verdict, self._proved[name] = PASSED, int(time.time())
+            return
+        trial.verdict, trial.because = FAILED, reply.text
+        trial.remedy = f"repair this there, then `hadelect retry {name}` and drill again"
+
+    async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
+        """Also returns when the attempt began that counted."""
+        until = boottime() + SETTLE_SECONDS
+        while True:
+            began = boottime()
+            request = HandoverRequest(to=to, reason="drill", wait_seconds=self._wait)
+            reply = await self._send(request, self._wait)
+            if reply.ok or reply.late or boottime() > until:
+                return began, reply
+            await asyncio.sleep(RETRY_SECONDS)
+
+    async def _return(self, to: str) -> None:
+        """The member that failed may be handing over by itself at this moment."""
+        _progress(f"the scheduler returns to {to}")
+        until = boottime() + self._wait
+        while boottime() < until and not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
+            request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
+            if not (await self._send(request, self._wait)).ok:
+                await asyncio.sleep(RETRY_SECONDS)
+
+    async def _judged(self) -> Report:
+        report = self._report
+        try:
+            view = await _status(self._pool)
+        except Failure:
+            view = StatusReply()
+        report.leader = view.leader or None
+        runs = any(
+            row.member == view.leader and row.controllee.state == RUNNING for row in view.members
+        )
+        where = f"the scheduler runs on {view.leader}" if runs else "see `hadelect status` now"
+        if failed := [trial.member for trial in self._trials if trial.verdict == FAILED]:
+            report.status, report.summary = "critical", f"{failed[0]} has failed; {where}"
+            return report
+        report.status = "warning" if report.warnings or not runs else "ok"
+        report.summary = f"{counted(len(self._trials), 'member')} passed; {where}"
+        return report
+
+
+def _progress(text: str) -> None:
+    print_line(f"drill: {text}", err=True)
+
+
+def _print(report: Report, form: str) -> None:
+    if form == "json":
+        click.echo(json.dumps(asdict(report), indent=2))
+        return
+    print_line(f"{report.status.upper()}: {report.summary}")
+    if report.members:
+        console().print(table_of([_row(trial) for trial in report.members]))
+    for warning in report.warnings:
+        print_line(f"warning: {warning}")
+
+
+def _row(trial: Trial) -> dict[str, str | Text]:
+    seconds = trial.seconds_without_scheduler
+    verdict = f"{trial.verdict}: {trial.because}" if trial.because else trial.verdict
+    return {
+        "MEMBER": trial.member,
+        "NO SCHEDULER": "-" if seconds is None else f"{seconds:.1f} s",
+        "VERDICT": Text(verdict, {PASSED: "green", FAILED: "red"}.get(trial.verdict, "")),
+        "REMEDY": trial.remedy or "-",
+    }

@@ -1,0 +1,157 @@
+"""A member's part in `hadelect drill`. The command leads the drill (cli/drill.py).
+
+The command renews a short lease on every member. While that lasts, the primary does not ask for its
+place. If it runs out, the command has died: the member that led at first takes the scheduler back.
+Nothing of this is on disk, except when each member last proved itself.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+
+from hadelect.config.model import Config
+from hadelect.core.events import ControlleeChanged, Event
+from hadelect.core.frozen import dataclass
+from hadelect.core.queries import unfit_because
+from hadelect.core.state import Decision, State
+from hadelect.core.vocabulary import CommandKind, ControlleeState
+from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
+from hadelect.runtime.admin.drill_copy import save_copy
+from hadelect.runtime.admin.proofs import Proofs
+from hadelect.runtime.driver import Driver, Observer
+
+LONGEST_SECONDS = 3600.0  # Of a lease, and of a wait.
+RETURN_SECONDS = 120.0  # So long the first leader tries to get the scheduler back.
+RETRY_SECONDS = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class DrillDeps:
+    driver: Driver
+    config: Callable[[], Config]
+    proofs: Proofs
+    unready: Callable[[str], None]
+    hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
+
+
+class Drill(Observer):
+    """Must be created inside a running loop."""
+
+    def __init__(self, deps: DrillDeps) -> None:
+        self._deps = deps
+        self._driver = deps.driver
+        self._drill = ""  # The id of the one under way.
+        self._last = ""  # Of the one before: a late renewal must not begin it again.
+        self._expiry: asyncio.Task[None] | None = None
+        self._ended = ""  # How the scheduler has ended by itself during this drill.
+
+    def decided(self, event: Event, decision: Decision) -> None:
+        if isinstance(event, ControlleeChanged) and event.state is ControlleeState.STOPPED:
+            self._ended = self._ended or ("" if event.asked else event.because)
+
+    def close(self) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+
+    async def step(self, request: DrillRequest) -> CommandReply:
+        if self._drill not in {"", request.id}:
+            return CommandReply(ok=False, text="another drill is under way")
+        if request.id == self._last and request.step != DrillRequest.LEAVE:
+            return CommandReply(ok=False, text="the drill is over: it was not heard of in time")
+        seconds = min(request.seconds, LONGEST_SECONDS)
+        match request.step:
+            case DrillRequest.JOIN:
+                self._join(request.id, request.home, seconds)
+                return CommandReply(ok=True)
+            case DrillRequest.SAVE:
+                return await save_copy(self._deps.config(), request.operator, seconds)
+            case DrillRequest.RUNS:
+                return await self._wait_for(self._runs, seconds)
+            case DrillRequest.IS_WELL:
+                return await self._wait_for(self._is_well, seconds)
+            case DrillRequest.STAYS:
+                return await self._stays(seconds)
+            case DrillRequest.LEAVE:
+                self.close()
+                self._leave()
+                known = {name: at for name, at in request.proved.items() if self._is_member(name)}
+                trouble = await self._deps.proofs.add(known)
+                return CommandReply(ok=not trouble, text=trouble)
+        return CommandReply(ok=False, text="this member does not know that step; upgrade it")
+
+    def _is_member(self, name: str) -> bool:
+        return name in self._driver.rules.identity.members
+
+    # --- The lease ---
+
+    def _join(self, drill: str, home: str, seconds: float) -> None:
+        self.close()
+        if drill != self._drill:
+            self._drill, self._ended = drill, ""
+        rules = self._driver.rules
+        self._deps.unready("a drill is under way" if rules.primary == rules.me else "")
+        self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
+
+    async def _expire(self, home: str, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        self._leave()
+        until = time.monotonic() + RETURN_SECONDS
+        back = HandoverRequest(to=home, reason="a drill was interrupted", operator="hadelect")
+        while home == self._driver.rules.me and time.monotonic() < until:
+            state = self._driver.state
+            if (state.leading and not state.leaving) or (await self._deps.hand_over(back)).ok:
+                return
+            await asyncio.sleep(RETRY_SECONDS)
+
+    def _leave(self) -> None:
+        self._drill, self._last = "", self._drill or self._last
+        self._deps.unready("")
+
+    # --- The verdict on this member ---
+
+    def _runs(self, state: State) -> bool:
+        return state.controllee.state is ControlleeState.RUNNING
+
+    def _is_well(self, state: State) -> bool:
+        has_probe = CommandKind.CHECK in self._driver.rules.errands
+        return self._runs(state) and (not has_probe or _passes(state))
+
+    def _failure(self, state: State) -> str:
+        """Why the scheduler is of no use here; "" = nothing says so yet."""
+        rules = self._driver.rules
+        name = rules.identity.controllee
+        if state.leading is None or state.leaving:
+            left = state.leaving.because if state.leaving else "it leads no more"
+            return unfit_because(rules, state) or left
+        if self._ended:
+            return f"{name} ended: {self._ended}"
+        return state.check.because if state.check.failures else ""
+
+    async def _wait_for(self, is_done: Callable[[State], bool], seconds: float) -> CommandReply:
+        state = await self._watch(is_done, seconds)
+        if failure := self._failure(state):
+            return CommandReply(ok=False, text=failure)
+        if is_done(state):
+            return CommandReply(ok=True)
+        name = self._driver.rules.identity.controllee
+        what = f"no probe of {name} has passed" if self._runs(state) else f"{name} did not start"
+        why = state.check.because or state.gate.because
+        return CommandReply(ok=False, text=f"{what} within {seconds:g} s{why and f': {why}'}")
+
+    async def _stays(self, seconds: float) -> CommandReply:
+        failure = self._failure(await self._watch(lambda _: False, seconds))
+        return CommandReply(ok=not failure, text=failure)
+
+    async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
+        """The state when it is done, when something has failed, or when the time is over."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                return await self._driver.until(
+                    lambda now: is_done(now) or bool(self._failure(now))
+                )
+        return self._driver.state
+
+
+def _passes(state: State) -> bool:
+    return state.check.passed and not state.check.because

@@ -1,0 +1,74 @@
+"""The copy of the scheduler's state that the leader saves before a drill."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import grpc.aio
+
+from hadelect.config.model import Config
+from hadelect.pb.control_pb2 import CommandReply
+from hadelect.pb.replication_pb2 import SaveRequest
+from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.runtime.net.transport import reason
+from hadelect.runtime.threads import in_a_daemon_thread
+
+ARCHIVE = "drill.tar"  # In HAD_STATE_DIR, of a state that is not replicated.
+RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
+FILES_CHANGED = 1  # An exit code of GNU tar; the archive is whole.
+
+
+async def save_copy(config: Config, operator: str, seconds: float) -> CommandReply:
+    if config.replication is not None:
+        return await _save_version(config.replication_socket, operator, seconds)
+    if not config.state_files:
+        return CommandReply(ok=True, text="no copy is saved: STATE_FILE is not set")
+    archive = config.state_dir / ARCHIVE
+    try:
+        await in_a_daemon_thread("drill", lambda: _archive(config.state_files, archive, seconds))
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return CommandReply(ok=False, text=f"no copy of the state can be saved: {error}")
+    return CommandReply(ok=True, text=f"a copy of the state is in {archive}")
+
+
+async def _save_version(socket: Path, operator: str, seconds: float) -> CommandReply:
+    try:
+        async with grpc.aio.insecure_channel(f"unix:{socket}") as channel:
+            saved = await StateStub(channel).Save(SaveRequest(operator=operator), timeout=seconds)
+    except grpc.aio.AioRpcError as error:
+        text = f"the replication daemon has saved no copy ({reason(error)}): restart it"
+        return CommandReply(ok=False, text=text)
+    return CommandReply(ok=saved.ok, text=saved.text)
+
+
+def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
+    """The archive of the drill before stays, too: that drill may have damaged the state."""
+    paths = [str(root.resolve(strict=True)) for root in roots]
+    sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()
+    needed = int(sizes[-1].split()[0]) * 2 + RESERVE  # Twice: tar pads each file.
+    if needed > shutil.disk_usage(archive.parent).free:
+        raise OSError(f"{needed >> 20} MB must be free in {archive.parent}")
+    new = archive.with_suffix(".new")
+    try:
+        new.touch(mode=0o600)
+        _output(["tar", "-cPf", str(new), *paths], seconds)
+        if archive.exists():
+            archive.replace(archive.with_suffix(".tar.old"))
+        new.replace(archive)
+    finally:
+        new.unlink(missing_ok=True)
+
+
+def _output(command: list[str], seconds: float) -> str:
+    done = subprocess.run(
+        command,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        timeout=seconds,
+        check=False,
+    )
+    if done.returncode not in {0, FILES_CHANGED}:
+        raise OSError(done.stderr.strip().partition("\n")[0])
+    return done.stdout

@@ -1,0 +1,173 @@
+"""`hadelect drill`, judged by the scheduler's own journal."""
+
+import json
+import signal
+import subprocess
+import sys
+import tarfile
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.administrator import says, status_ok, typed
+from tests.e2e.host import Host, Part, environment
+from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
+from tests.e2e.replicas import Replicas
+
+Build = Callable[[Pool], Lab]
+DRILL = ("drill", "--yes", "--stay", "1")
+PASSED = "hadelect_drill_passed_timestamp_seconds"
+
+
+def drill(host: Host, *more: str, code: int = 0) -> dict:
+    done = host.cli(*DRILL, "--format", "json", *more, within=4 * STARTS)
+    assert done.returncode == code, done.stdout + done.stderr
+    return json.loads(done.stdout)
+
+
+def verdicts(report: dict) -> list[str]:
+    return [row["verdict"] for row in report["members"]]
+
+
+def places(lab: Lab) -> list[str]:
+    return [run.member for run in lab.journal.runs()]
+
+
+def begun(build: Build, **more: object) -> Lab:
+    """The first host leads."""
+    lab = build(Pool("majority", more=tuple(more.items())))
+    lab.start()
+    lab.calm()
+    lab.led_by(lab[0])
+    return lab
+
+
+def test_a_replicated_pool_passes(keyed: Callable[..., Replicas]) -> None:
+    """No job is lost, a copy is saved, and all members remember the drill over a restart."""
+    pool = keyed("majority", NEGOTIATOR_CHECK="/bin/true")
+    pool.start_all()
+    lab = pool.lab
+    leader = lab.calm()
+    pool.grown()
+    standby, earlier = lab.peers(leader)[0], len(places(lab))
+    assert "passed `hadelect drill`: never" in standby.cli("status").stdout
+    report = drill(standby)
+    assert places(lab)[earlier:] == [host.name for host in (*lab.peers(leader), leader)]
+    assert (report["status"], report["leader"]) == ("ok", leader.name)
+    assert all(row["seconds_without_scheduler"] > 0 for row in report["members"])
+    assert report["saved"].split()[-1] in typed(leader, "state", "list")
+    pool.lost_nothing()
+    standby.end()
+    standby.start()
+    status_ok(lab.hosts)
+    assert all(standby.metric(PASSED, member=host.name) for host in lab.hosts)
+    assert all(row["proved_at"] for row in (standby.status() or {})["members"])
+    lab.never_two()
+
+
+def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
+    """The primary waits for its turn. A state that is not replicated is archived."""
+    (tmp_path / "jobs").write_text("1\n")
+    more = (("HAD_USE_PRIMARY", "true"), ("STATE_FILE", tmp_path / "jobs"))
+    lab = build(Pool("majority", hosts=4, witnesses=1, more=more))
+    lab.start()
+    until(lambda: lab.calm() is lab[0], STARTS, lab.story)
+    earlier = len(places(lab))
+    assert "OK: 3 members passed" in typed(lab[3], *DRILL)
+    assert places(lab)[earlier:] == [lab[1].name, lab[2].name, lab[0].name]
+    with tarfile.open(lab[0].home / "state/drill.tar") as archive:
+        assert archive.extractfile(str(tmp_path / "jobs")).read() == b"1\n"
+    status_ok(lab.hosts)
+
+
+FAULTS = {
+    "missing program": "No such file",
+    "broken configuration": "cannot read its configuration",
+    "unreadable state": "Permission denied",
+    "failing probe": "the probe",
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
+    """It stops there, and the scheduler is back where it was."""
+    lab = build(Pool("majority"))
+    disk = lab.disk()  # A place that every user reaches.
+    for host in lab.hosts:
+        home = disk.path / str(host.number)
+        (home / "state").mkdir(parents=True)
+        (home / "conf").touch()
+        (home / "well").touch()
+        (home / "scheduler").write_text(
+            "#!/bin/sh -e\n"
+            f"[ -e {home}/conf ] || {{ echo cannot read its configuration >&2; false; }}\n"
+            f"setpriv --reuid=nobody ls {home}/state\n"
+            f"exec {sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain\n"
+        )
+        (home / "scheduler").chmod(0o755)
+        probe = {"NEGOTIATOR_CHECK": f"/usr/bin/test -e {home}/well", "NEGOTIATOR_START_GRACE": 0}
+        host.configure({**lab.settings(host), "NEGOTIATOR": home / "scheduler", **probe})
+    lab.start()
+    lab.calm()
+    lab.led_by(lab[0])
+    home = disk.path / "2"
+    if fault == "unreadable state":
+        (home / "state").chmod(0o700)
+    else:
+        (
+            home / {"missing program": "scheduler", "failing probe": "well"}.get(fault, "conf")
+        ).unlink()
+    report = drill(lab[2], code=2)
+    assert verdicts(report) == ["failed", "not tried", "not tried"]
+    assert FAULTS[fault] in report["members"][0]["because"]
+    assert f"hadelect retry {lab[1].name}" in report["members"][0]["remedy"]
+    assert report["leader"] == lab.alone().member == lab[0].name
+    assert not lab[0].metric(PASSED)
+    lab.never_two()
+
+
+def test_the_first_leader_cannot_start_it_again(build: Build, tmp_path: Path) -> None:
+    """Then it stays on a member that has passed."""
+    lab = build(Pool("majority"))
+    program = tmp_path / "python"
+    program.symlink_to(sys.executable)
+    lab[0].configure({**lab.settings(lab[0]), "NEGOTIATOR": program})
+    lab.start()
+    lab.calm()
+    lab.led_by(lab[0])
+    program.unlink()
+    report = drill(lab[0], code=2)
+    assert verdicts(report) == ["passed", "passed", "failed"]
+    assert report["leader"] == lab.alone().member != lab[0].name
+
+
+def test_what_is_refused_moves_nothing(build: Build) -> None:
+    lab = begun(build)
+    before = lab.ran()
+    assert "add --yes" in typed(lab[0], "drill", code=3)
+    typed(lab[0], "drain", lab[2].name)
+    assert "is drained" in drill(lab[0], code=3)["summary"]
+    says(lab[0], "is drained")
+    assert lab.ran().pid == before.pid
+
+
+@pytest.mark.parametrize("primary", ["false", "true"])
+@pytest.mark.parametrize("end", ["ctrl-c", "killed", "killed with its member"])
+def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, primary: str) -> None:
+    """Meanwhile no second drill begins."""
+    lab = begun(build, HAD_USE_PRIMARY=primary)
+    command = lab[2].command("drill", "--yes", "--stay", "600")
+    running = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
+    until(lambda: lab.ran().member == lab[1].name, STARTS, lab.story)
+    assert "drill is under way" in drill(lab[0], code=3)["summary"]
+    running.send_signal(signal.SIGINT if end == "ctrl-c" else signal.SIGKILL)
+    if end == "killed with its member":
+        lab[2].kill(Part.DAEMON)
+    _, printed = running.communicate(timeout=STARTS)
+    if end == "ctrl-c":
+        assert running.returncode == 130
+        assert f"returns to {lab[0].name}" in printed.splitlines()[-1]
+    until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
+    status_ok(lab.hosts)
+    lab.never_two()
