@@ -272,6 +272,7 @@ class Lock:
         for _ in range(TRIES):
             is_ours = self._is_ours(self._newest) and self._now < self._owed_until
             if alive.term < self._claim.term or (self._denial(None) and not is_ours):
+                yield from self._ask(Touch())  # Only a request tells the time, or finds a fault.
                 break
             if (yield from self._hold(alive.term, alive.lease_ms, alive.sent_at)):
                 lease_ms = alive.lease_ms

@@ -176,7 +176,7 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
     if config.id < id_of(mine) or not is_ours(own, state, sender, config):
         return
     is_elected = leading and own.counts_votes and not rules_in_force(own, state).elects_itself
-    if is_elected and not leads and config.term <= state.term:
+    if is_elected and not leads and config.term < state.term:
         return  # An offer that came to nothing, which we make older (`next_offer`).
     if leading and leading.offer and is_own_offer(leading.offer.config, config):
         return  # It counts once all have it.

@@ -542,10 +542,11 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
     """
     if not state.forgetful:
         return True
-    told = [p for p in state.peers if p.standing and credible(state, p.standing.known_term)]
     if not rules.counts_votes:
         return all(peer.standing for peer in state.peers if reaches(rules, peer, now))
-    if len(told) >= len(state.peers) // 2 + 1:
+    voters = [peer for peer in state.peers if peer.name in rules.voters]  # Its file may name more.
+    told = [p for p in voters if p.standing and credible(state, p.standing.known_term)]
+    if len(told) >= len(voters) // 2 + 1:
         return True
     names = [rules.me, *(peer.name for peer in told)]
     return rules.has_majority(names) and all(p.standing.blank for p in told if p.standing)

@@ -287,6 +287,16 @@ def test_after_force_the_terms_are_above_those_that_it_has_missed():
     assert member.state.term > 10_000 * TERM_STRIDE
 
 
+def test_after_force_a_member_without_memory_waits_for_nobody_of_its_file():
+    """It was removed, and has heard only one of the others."""
+    member = Member(rules_of(C), None)
+    member.hear(A, OffersConfig(config_of(A, B)))
+    member.hear(A, Report(standing(blank=False, known_term=64)))
+    member.wait(2 * LONGEST_LEASE_MS)
+    member.feed(ForcePool(1, (A, B), "burnt"))
+    assert leads_soon(member)
+
+
 def test_an_expired_pause_is_ended_after_the_change_that_it_was_left_in():
     """The end of that change is not the end of the pause."""
     config = held_by(replace(MINUTE, holder=C), A, B, C)

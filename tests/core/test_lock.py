@@ -279,6 +279,20 @@ def test_an_older_copy_is_free_for_its_holder_at_once_and_for_others_after_a_lea
     assert isinstance(files.ask(theirs, vote_for(65))[0], Vote)
 
 
+def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
+    """Else its time would stand still, and a mount that takes no writes would seem to answer."""
+    files, ours = Files(), Lock(A, MARK[A])
+    files.ask(ours, vote_for(64))
+    older = files.claim
+    files.ask(ours, alive(A, 64, 0))
+    files.claim, files.now = older, 4000
+    files.ask(ours, Report(standing()))
+    assert files.ask(ours, alive(A, 64, 4000))[0].lease_ms == 0
+    files.now = 8000
+    files.ask(ours, alive(A, 64, 8000))
+    assert files.ask(ours, alive(A, 64, 8000))[0].lease_ms == LEASE
+
+
 def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
     files, standby = Files(), Lock(B, MARK[B])
     for files.now in (0, 1000, 3000):

@@ -410,11 +410,16 @@ def test_who_is_removed_follows_nobody_and_never_stands():
     assert with_config(follower.rules, config_of(B, C)).seat(A) == -1
 
 
+def elected_later():
+    """A leader whose list is of an earlier term, 1."""
+    return leader_of(rules_of(), B, C, found=Record(config=config_of(A, B, C, term=1), clean=True))
+
+
 def test_a_leader_takes_no_offer_of_an_earlier_one():
     """It makes that offer older by one of its own."""
-    leader = agreed(rules_of(), B, C)
+    leader = elected_later()
     known = leader.state.record.config
-    leader.hear(B, Hello(leader.rules.identity, "1", "x", config=config_of(B, C, number=9)))
+    leader.hear(B, Hello(leader.rules.identity, "1", "x", config=config_of(B, C, term=1, number=9)))
     assert leader.state.record.config == known
 
 
@@ -565,8 +570,8 @@ def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
 
 def test_a_leader_with_an_outdated_list_yields_to_another_leader():
     """Its disk is a backup, and it was cut off when it started."""
-    leader = agreed(rules_of(), B, C)
-    newer = config_of(A, B, C, term=64, number=7)
+    leader = elected_later()
+    newer = config_of(A, B, C, term=1, number=7)
     leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, newer))
     assert leader.role() is Role.LEADER  # It may be an offer that came to nothing.
     told = leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.LEADER, newer))
@@ -575,9 +580,11 @@ def test_a_leader_with_an_outdated_list_yields_to_another_leader():
     assert leader.state.record.config == newer
 
 
-def test_a_value_of_a_later_term_is_no_offer_of_an_earlier_leader():
+@pytest.mark.parametrize("later", [0, 65])
+def test_a_value_of_our_or_a_later_term_is_no_offer_of_an_earlier_leader(later):
+    """Mode lock: with a restored disk and an older lock, a member may lead its last term again."""
     leader = agreed(rules_of(), B, C)
-    leader.hear(B, OffersConfig(config_of(A, B, C, term=129, number=7)))
+    leader.hear(B, OffersConfig(config_of(A, B, C, term=leader.state.term + later, number=7)))
     assert leader.role() is Role.PASSIVE
 
 
