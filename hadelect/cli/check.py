@@ -49,9 +49,12 @@ class ConfigReport:
     digest: str | None = None
     variables: dict[str, str] | None = None  # In force; to compare two members.
 
+    def findings(self) -> list[str]:
+        errors = [f"error: {text}" for text in self.errors]
+        return errors + [f"warning: {text}" for text in self.warnings]
+
     def lines(self) -> list[str]:
-        found = [f"error: {text}" for text in self.errors]
-        found += [f"warning: {text}" for text in self.warnings]
+        found = self.findings()
         if self.promise is not None:
             found += [
                 f"promise: {self.promise}",
@@ -85,19 +88,23 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 
     Exits with 0 if all is well, 1 after warnings, 2 after errors, 3 if a file cannot be read.
     """
+    report = report_for(replace(source, member=member), port)
+    end_as_plugin(asdict(report), report.lines(), form)
+
+
+def report_for(source: ConfigSource, port: int | None = None) -> ConfigReport:
     try:
         if because := lacks():
             raise ConfigError([because])
-        config = load_for_check(replace(source, member=member), port)
+        config = load_for_check(source, port)
         found = (certificate_warnings, peer_names, missing_arping, place_warnings, address_trouble)
         warnings = [warning for look in found for warning in look(config)]
         report = report_of(changed(config, warnings=(*config.warnings, *warnings)))
-        report = with_state_faults(report, state_faults(config))
+        return with_state_faults(report, state_faults(config))
     except ConfigError as error:
-        report = report_of_error(error)
+        return report_of_error(error)
     except OSError as error:  # Not a file of the configuration, but a place that it names.
-        report = report_of_error(ConfigError([f"{error}; check that disk"], unreadable=True))
-    end_as_plugin(asdict(report), report.lines(), form)
+        return report_of_error(ConfigError([f"{error}; check that disk"], unreadable=True))
 
 
 def load_for_check(source: ConfigSource, port: int | None) -> Config:

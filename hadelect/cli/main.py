@@ -17,6 +17,7 @@ from hadelect.cli.output import Exit, close_stdout, print_line
 
 # Name -> (module, attribute, what `hadelect --help` says).
 COMMANDS = {
+    "init": ("hadelect.cli.init", "init", "Set up a member: configuration, TLS, units."),
     "had": ("hadelect.cli.had", "had", "Run this central manager's HAD in the foreground."),
     "replication": ("hadelect.cli.had", "replication", "Run its replication daemon."),
     "status": ("hadelect.cli.status", "status", "Show the pool: who leads, who could."),
@@ -35,6 +36,7 @@ COMMANDS = {
     "disable": ("hadelect.cli.hold", "disable", "One member runs the scheduler, without HA."),
     "enable": ("hadelect.cli.hold", "enable", "High availability again."),
     "member": ("hadelect.cli.membership", "member", "See, add, remove, replace members."),
+    "certs": ("hadelect.cli.certs", "certs", "Show, issue and renew certificates."),
     "lock": ("hadelect.cli.lock", "lock", "Make the lock of mode lock by hand."),
     "reload": ("hadelect.cli.admin", "reload", "Read the configuration again, nothing moves."),
     "state": ("hadelect.cli.replication", "state", "See, restore, accept replicated state."),

@@ -150,13 +150,24 @@ def parse_time(text: str, now: datetime) -> datetime | None:
         return None
 
 
-# --- A group of commands whose modules are imported when they are used ---
+# --- Groups of commands ---
+
+
+class ListByDefault(click.Group):
+    """Without a command: list."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        is_named = bool(args) and not args[0].startswith("-")
+        if not is_named and not set(args[:1]) & set(ctx.help_option_names):
+            args = ["list", *args]
+        return super().parse_args(ctx, args)
+
 
 Table = Mapping[str, tuple[str, str, str]]  # Name -> (module, attribute, what it does).
 
 
 class LazyGroup(click.Group):
-    """`--help` imports no command: it shows the third column of the table.
+    """A command's module is imported when it is used. `--help` shows the table's third column.
 
     `others_words`: what other products call our commands.
     """

@@ -25,7 +25,13 @@ from rich.progress import (
 
 from hadelect.cli.admin import GOES_ON, if_interrupted, operator, order
 from hadelect.cli.client import call, channel_here, warn_of_hold
-from hadelect.cli.options import ConfigSource, config_options, format_option, reason_option
+from hadelect.cli.options import (
+    ConfigSource,
+    ListByDefault,
+    config_options,
+    format_option,
+    reason_option,
+)
 from hadelect.cli.output import Exit, Failure, age
 from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import check_socket, pool_of
@@ -36,16 +42,6 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
-
-
-class ListByDefault(click.Group):
-    """Without a command: list."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        is_named = bool(args) and not args[0].startswith("-")
-        if not is_named and not set(args[:1]) & set(ctx.help_option_names):
-            args = ["list", *args]
-        return super().parse_args(ctx, args)
 
 
 @click.group(cls=ListByDefault)

@@ -727,7 +727,7 @@ def read(
     language = Language(Macros(environ, builtin))
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
     if main is not None:
-        builtin["config_root"] = str(main.parent)
+        builtin["config_root"] = str(main.absolute().parent)
         _read(language, main)
     for file in beside:
         if file.resolve() in language.followed:

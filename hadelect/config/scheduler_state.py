@@ -106,9 +106,8 @@ def _of_slurmctld(argv: Sequence[str], environ: Mapping[str, str]) -> StatePlace
     conf = _slurm_conf(argv, environ)
     if conf is None or not conf.is_absolute():
         return None
-    settings: dict[str, str] = {}
     try:
-        _read_slurm_conf(conf, settings, MAX_INCLUDE_DEPTH)
+        settings = dict(slurm_settings(conf))  # The last one counts.
     except (OSError, ValueError):
         return None
     path = Path(settings.get("statesavelocation", DEFAULT_STATE))
@@ -128,18 +127,24 @@ def _slurm_conf(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
     return found[0] if is_packaged and len(found) == 1 else None
 
 
-def _read_slurm_conf(conf: Path, settings: dict[str, str], depth: int) -> None:
-    """Add its settings, by their names in lower case; the last one counts."""
+def slurm_settings(conf: Path) -> list[tuple[str, str]]:
+    """In their order, with names in lower case. Raises OSError, ValueError."""
+    settings: list[tuple[str, str]] = []
+    _read_slurm_conf(conf, settings, MAX_INCLUDE_DEPTH)
+    return settings
+
+
+def _read_slurm_conf(conf: Path, settings: list[tuple[str, str]], depth: int) -> None:
     if not depth or not conf.is_file():
         raise ValueError(f"{conf} is no file, or includes itself")
     for line in _slurm_lines(conf):
         if include := re.fullmatch(r"include\s+(\S+)", line, re.IGNORECASE):
-            name = include[1].replace("%c", settings.get("clustername", "%c").lower())
+            name = include[1].replace("%c", dict(settings).get("clustername", "%c").lower())
             pattern = str(conf.parent / name)
             for path in sorted(glob.glob(pattern)) or [pattern]:  # noqa: PTH207 - It is absolute.
                 _read_slurm_conf(Path(path), settings, depth - 1)
         else:
-            settings |= {key.lower(): text or word for key, text, word in SETTING.findall(line)}
+            settings += [(key.lower(), text or word) for key, text, word in SETTING.findall(line)]
 
 
 def _slurm_lines(conf: Path) -> Iterator[str]:

@@ -50,7 +50,7 @@ PartitionName=main Nodes={NODE} Default=YES
 """
 # What differs from deploy/slurm/hadelect.conf.
 LAB = f"""\
-SERVICE_ADDRESS = {SERVICE}/24
+HAD_SERVICE_ADDRESS = {SERVICE}/24
 LIBEXEC = {DEPLOY}
 HAD_DEBUG = D_FULLDEBUG
 HAD_TLS_CERT = {{tls.cert}}

@@ -1,5 +1,6 @@
 """What an administrator does on every kind of pool, in the words of the manual."""
 
+import re
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
@@ -27,17 +28,25 @@ def install(machines: Sequence[Machine], package: Path) -> list[str]:
     return on_all(machines, f"cd /shared; {command}")
 
 
-def create_certificates(members: dict[str, Machine]) -> None:
-    """`members`: by their hosts as HAD_LIST writes them."""
-    page = (CHECKOUT / "docs/admin/configure.md").read_text()
-    section = page.partition("### Creating certificates")[2].partition("###")[0]
-    options, authority, *each = [line for line in section.splitlines() if line.startswith("    ")]
-    key = typed("configure.md", "install -D -m 600 key.pem /etc/hadelect/tls/key.pem")
-    rest = typed("configure.md", "install -m 644 cert.pem ca.pem /etc/hadelect/tls/")
-    begin = f"mkdir -p /shared/tls; cd /shared/tls\n{options}\n"
-    next(iter(members.values())).sh(begin + authority)
-    for host, machine in members.items():
-        machine.sh(begin + "\n".join([*each, key, rest]).replace("cm1.example.org", host))
+def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machine, list[str]]:
+    """`others`: by their hosts. Returns the commands that each machine printed as next steps."""
+    printed = {first: first.sh(command)}
+    force = " --force" * ("--force" in command)
+    for host, machine in others.items():
+        first.sh(f"mv /etc/hadelect/carry/{host}.json /shared/")
+        printed[machine] = machine.sh(f"hadelect init --from /shared/{host}.json{force}")
+    for text in printed.values():
+        print(text)
+        assert "check config: OK" in text
+    return {
+        machine: re.findall("^ {7}(.*)", text, re.MULTILINE) for machine, text in printed.items()
+    }
+
+
+def among(printed: list[str], beginning: str) -> str:
+    """The one printed command that begins so."""
+    (found,) = [command for command in printed if command.startswith(beginning)]
+    return found
 
 
 def all_ok(machine: Machine, seconds: float = 120) -> None:

@@ -13,7 +13,7 @@ from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.condor import CONFIG, NAMES, Pool
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import DEPLOY, all_ok
+from tests.real.manual import all_ok, among
 
 FACTORS = itertools.count(2001)
 LEASE = 3
@@ -31,7 +31,6 @@ def pool(root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory) ->
     pool = Pool(site)
     with site.running(), pool.running():
         manual.install(pool.managers, package)
-        manual.create_certificates({machine.full_name: machine for machine in pool.managers})
         pool.fill_collectors()
         pool.next_match(seconds=300)
         yield pool
@@ -78,24 +77,18 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
     last = pool.next_match(besides=pool.managers[0], seconds=300)
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
-    last.sh(f"cp {DEPLOY}/htcondor/50-central-managers.config /shared/")
-    on_all(pool.machines, f"cp /shared/50-central-managers.config {CONFIG}")
-    on_all(
-        pool.managers,
-        f"""cd {DEPLOY}/htcondor; cp hadelect.conf /etc/hadelect/; cp 99-hadelect.config {CONFIG}
-        cp -r hadelect-had.service.d /etc/systemd/system/""",
-    )
-    on_all(pool.managers, typed("hadelect check config"))
+    first, *rest = pool.managers
+    command = typed("hadelect init --scheduler htcondor")
+    steps = manual.init(first, {one.full_name: one for one in rest}, command)[last]
+    on_all(pool.managers, among(steps, "cp "))
     for machine in (*others, last):
-        machine.sh(typed("condor_reconfig"))
-    last.wait_for(f"! {typed('pgrep condor_negotiat')}")
+        machine.sh(among(steps, "condor_reconfig"))
     until(lambda: not pool.negotiators.running(), 60, lambda: "condor_had's negotiator runs on")
     pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
     ended = time.monotonic()
-    start = typed("systemctl daemon-reload; systemctl enable --now hadelect-replication")
-    on_all(pool.managers, start)
-    last.sh(typed("hadelect state adopt --reason migration"))
-    on_all(pool.managers, typed("systemctl enable --now hadelect-had"))
+    last.sh(steps[steps.index(among(steps, "hadelect state adopt")) - 1])
+    last.sh(among(steps, "hadelect state adopt"))
+    on_all(pool.managers, among(steps, "systemctl enable --now hadelect-replication hadelect-had"))
     pool.next_match()
     print(f"the move: {time.monotonic() - ended:.1f} s from the old negotiator's end to a match")
     assert pool.factor() == factor
@@ -106,6 +99,12 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
 def test_a_state_file_that_is_not_htcondors_is_refused(pool: Pool) -> None:
     printed = pool.managers[0].sh("hadelect check config --set STATE_FILE=/var/lib/other", code=2)
     assert "/var/spool/condor/Accountantnew.log" in printed
+
+
+def test_the_drill(pool: Pool) -> None:
+    with story(pool, "drill") as leader:
+        print(leader.sh("hadelect drill --yes"))
+        assert pool.next_match() is leader
 
 
 def test_handover(pool: Pool) -> None:

@@ -10,11 +10,12 @@ import pytest
 
 from tests.real import manual
 from tests.real.machines import Machine, Site, on_all, power_cut
-from tests.real.manual import DEPLOY, all_ok
+from tests.real.manual import DEPLOY, all_ok, among
 from tests.real.packages import CHECKOUT
 from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster, Stream
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
 
 
@@ -31,7 +32,6 @@ def cluster(
     with site.running():
         cluster.start()
         manual.install(site.machines, package)
-        manual.create_certificates({machine.name: machine for machine in site.machines})
         yield cluster
 
 
@@ -42,25 +42,17 @@ def test_from_a_shared_state_save_location(cluster: Cluster) -> None:
     login.sh("sbatch -J long -o /dev/null --wrap 'sleep 9999'")
     login.wait_for("squeue -h -t running | grep long")
     before = cluster.queue()
-    adapted = "s/, cm3:[0-9]*//; /^HAD_LIST/a HAD_WITNESS_LIST = login:51450"
-    on_all(
-        cluster.machines,
-        f"sed '{adapted}' {DEPLOY}/slurm/hadelect.conf > /etc/hadelect/hadelect.conf",
-    )
     on_all(heads, typed(f"install -d -o slurm -g slurm -m 700 {STATE}"))
-    on_all(heads, f"cp -r {DEPLOY}/slurm/hadelect-had.service.d /etc/systemd/system")
-
-    login.sh(typed("scontrol shutdown slurmctld"))
-    for head in heads:
-        head.wait_for("! pgrep -x slurmctld")
     on_all(heads, typed("systemctl disable --now slurmctld; systemctl mask slurmctld"))
     heads[1].sh(typed(f"rsync -a --delete {SHARED_STATE}/ {STATE}/"))
     on_all(cluster.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
     login.sh("systemctl restart slurmd")
-    on_all(heads, "systemctl daemon-reload; systemctl start hadelect-replication")
-    heads[1].sh(typed("hadelect state adopt --reason migration"))
-    login.sh(typed("systemctl daemon-reload; systemctl enable --now hadelect-had"))
-    on_all(heads, typed("systemctl enable --now munge hadelect-replication hadelect-had"))
+    printed = manual.init(heads[0], {"cm2": heads[1], "login": login}, typed(INIT))
+    steps = printed[heads[1]]
+    heads[1].sh(steps[steps.index(among(steps, "hadelect state adopt")) - 1])
+    heads[1].sh(among(steps, "hadelect state adopt"))
+    on_all(heads, among(steps, "systemctl enable --now hadelect-replication hadelect-had"))
+    login.sh(among(printed[login], "systemctl enable"))
     cluster.answers()
     assert cluster.queue() == before
     assert "long" in login.sh("squeue -h -t running")
@@ -96,6 +88,45 @@ def story(
         if not head.init:
             head.boot()
     all_ok(cluster.heads[0])
+
+
+def test_the_drill(cluster: Cluster) -> None:
+    with story(cluster, "drill", may_lose_seconds=0) as (leader, stream):
+        print(cluster.login.sh("hadelect drill --yes"))
+        assert cluster.controllers.leader() is leader
+    assert not stream.errors
+
+
+@pytest.mark.parametrize(
+    ("fault", "repair"),
+    [
+        ("mv /usr/sbin/slurmctld /root/", "mv /root/slurmctld /usr/sbin/"),
+        ("echo NoSuchOption=1 >> /etc/slurm/pool.conf", "sed -i '$d' /etc/slurm/pool.conf"),
+        ("chown root: /var/lib/slurm; chmod 700 /var/lib/slurm", "chmod 755 /var/lib/slurm"),
+    ],
+    ids=["missing program", "broken configuration", "unreadable state"],
+)
+def test_the_drill_finds_a_broken_standby(cluster: Cluster, fault: str, repair: str) -> None:
+    (standby,) = cluster.controllers.standbys()
+    with story(cluster, fault, may_lose_seconds=0) as (leader, _):
+        standby.sh(fault)
+        printed = leader.sh("hadelect drill --yes", code=2)
+        print(printed)
+        assert f"{standby}:51450 has failed" in printed
+        assert cluster.controllers.leader() is leader
+        standby.sh(f"{repair}; {re.findall('`(hadelect retry [^`]*)`', printed)[0]}")
+
+
+def test_certificates_are_renewed_without_a_move(cluster: Cluster) -> None:
+    """Afterwards a standby connects anew, with its new one."""
+    first, leader = cluster.heads[0], cluster.controllers.leader()
+    pid = leader.sh("pgrep -ox slurmctld")
+    first.sh("hadelect certs renew; mv /etc/hadelect/carry/* /shared/")
+    for machine in cluster.machines[1:]:
+        machine.sh(f"hadelect certs install /shared/{machine}.json")
+    cluster.controllers.standbys()[0].sh("systemctl restart hadelect-replication hadelect-had")
+    all_ok(leader)
+    assert leader.sh("pgrep -ox slurmctld") == pid
 
 
 def test_a_handover_loses_nothing(cluster: Cluster) -> None:
@@ -244,6 +275,25 @@ def test_back_to_a_shared_state_save_location(cluster: Cluster) -> None:
         machine.write("/etc/slurm/slurm.conf", OLD_CONF)
     on_all(cluster.heads, "systemctl unmask slurmctld; systemctl enable --now slurmctld")
     cluster.answers()
+    assert cluster.queue() == before
+
+
+def test_keeping_a_shared_state_save_location(cluster: Cluster) -> None:
+    """By nothing but the steps that `hadelect init` prints."""
+    before, heads, login = cluster.queue(), cluster.heads, cluster.login
+    printed = manual.init(heads[0], {"cm2": heads[1], "login": login}, f"{INIT} --force")
+    steps = printed[heads[0]]
+    on_all(heads, among(steps, "systemctl disable"))
+    lines = [among(steps, key) for key in ("SlurmctldHost=", "MessageTimeout=")]
+    kept = [line for line in OLD_CONF.splitlines() if not line.startswith("SlurmctldHost=")]
+    for machine in cluster.machines:
+        machine.write("/etc/slurm/slurm.conf", "\n".join([*lines, *kept, ""]))
+    login.sh("systemctl restart slurmd")
+    on_all(heads, "systemctl enable --now hadelect-had")
+    cluster.answers()
+    with cluster.watched():
+        all_ok(login)
+        print(login.sh("hadelect drill --yes"))
     assert cluster.queue() == before
 
 

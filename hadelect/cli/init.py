@@ -1,0 +1,236 @@
+"""`hadelect init`: from the options, or from a file of the first machine, to a checked member."""
+
+import json
+import os
+import sys
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+
+from hadelect.cli.check import ConfigReport, report_for
+from hadelect.cli.options import ConfigSource, Setting, format_option
+from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
+from hadelect.config import service_address, values
+from hadelect.config.errors import Refused
+from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.parser import DEFAULT_PATH
+from hadelect.setup import SetupError
+from hadelect.setup.conf import Wish, choose, text_of
+from hadelect.setup.files import Change, write_all
+from hadelect.setup.installation import Installation, first_machine, other_machine
+from hadelect.setup.layout import Layout
+from hadelect.setup.parcel import read_parcel
+from hadelect.setup.pool import Step, entry_of, settings_in
+from hadelect.setup.schedulers import KNOWN, Scheduler, scheduler_named
+
+UNITS = "etc/systemd/system"
+
+
+@dataclass(slots=True)
+class Report:
+    """The fields are keys of the JSON."""
+
+    dry_run: bool
+    changed: bool = False
+    choices: list[str] = field(default_factory=list)
+    files: dict[str, str] = field(default_factory=dict)
+    check: ConfigReport | None = None
+    steps: list[Step] = field(default_factory=list)
+
+
+@click.command()
+@click.option("--scheduler", metavar="NAME", help=f"{', '.join(KNOWN)}, or '/a/program ARGUMENTS'.")
+@click.option(
+    "--members",
+    metavar="HOSTS",
+    help="The head nodes, highest priority first: cm1,cm2 or cm1:51450,cm2:51450."
+    "  [default: those in the scheduler's configuration]",
+)
+@click.option("--witness", metavar="HOSTS", help="Machines that vote and never lead.")
+@click.option("--address", metavar="IP/PREFIX", help="It moves with the scheduler: 10.0.0.100/24.")
+@click.option(
+    "--state",
+    metavar="PATHS",
+    help="The scheduler's files.  [default: those that its configuration names]",
+)
+@click.option(
+    "--state-is",
+    type=click.Choice(["local", "shared"]),
+    help="A local state is replicated.  [default: by its file system]",
+)
+@click.option("--lock-file", metavar="FILE", help="Mode lock, by a file that all members share.")
+@click.option(
+    "--set",
+    "settings",
+    multiple=True,
+    type=Setting(),
+    help="One more line of hadelect.conf; may be repeated.",
+)
+@click.option("--from", "parcel", metavar="FILE", help="What the first machine wrote for this one.")
+@click.option("--force", is_flag=True, help="Replace files that have another content.")
+@click.option("--dry-run", is_flag=True, help="Only say what it would write.")
+@click.option("--root", metavar="DIRECTORY", default="/", help="Write below it, to try this out.")
+@format_option
+def init(
+    parcel: str | None, force: bool, dry_run: bool, root: str, form: str, **asked: Any
+) -> NoReturn:
+    """Set up a member: hadelect.conf, TLS and the systemd drop-ins. It starts nothing.
+
+    Run it with options on one head node. That writes one file for each other machine; there, run
+    `hadelect init --from FILE`. It reads the scheduler's own configuration and never changes it.
+    It ends with `hadelect check config` and the next steps. On a terminal it asks for what is
+    missing.
+
+    Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
+    """
+    if parcel and any(asked.values()):
+        raise click.UsageError("--from takes all settings from its file; leave the others out")
+    top, report = Path(root).absolute(), Report(dry_run)
+    layout = Layout(top / DEFAULT_PATH.relative_to("/"))
+    try:
+        if parcel:
+            plan = other_machine(read_parcel(Path(parcel)), layout, top / UNITS)
+        else:
+            plan = first_machine(_conf(_wish(asked), layout, report), layout, top / UNITS)
+        _install(plan, report, force=force)
+    except SetupError as error:
+        raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
+    if plan.member and not dry_run:
+        report.check = report_for(ConfigSource(str(layout.conf)))
+    _print(report, form)
+    is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
+    sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
+
+
+def _conf(wish: Wish, layout: Layout, report: Report) -> str:
+    """Raises SetupError."""
+    choice = choose(wish)
+    report.choices = [
+        f"mode {choice.mode}: {choice.mode_because}",
+        f"state: {choice.state_because}",
+    ]
+    text = text_of(wish, choice)
+    settings = settings_in(text, layout.conf)
+    settings.in_force()
+    if settings.errors:
+        raise SetupError("\n".join(settings.errors))
+    return text
+
+
+def _install(plan: Installation, report: Report, *, force: bool) -> None:
+    """Raises SetupError."""
+    changes = {file: file.change for file in plan.files}
+    lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
+    if lost and not force:
+        names = ", ".join(str(file.path) for file in lost)
+        raise SetupError(f"these files have another content: {names}; --force replaces them")
+    report.files = {str(file.path): change.value for file, change in changes.items()}
+    report.changed = any(change is not Change.UNCHANGED for change in changes.values())
+    report.steps = plan.steps
+    if not report.dry_run:
+        umask = os.umask(0o022)  # Every user may read the configuration.
+        try:
+            write_all(plan.files)
+        finally:
+            os.umask(umask)
+
+
+# --- The options, and the questions for those that are missing ---
+
+
+def _wish(asked: dict[str, Any]) -> Wish:
+    """Raises SetupError, click.UsageError."""
+    for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
+        if not text.isprintable():
+            raise SetupError(f"{text!r} has a character that cannot be printed; type it again")
+    question = f"The scheduler ({', '.join(KNOWN)}, or a program's path)"
+    scheduler = scheduler_named(asked["scheduler"] or _ask("--scheduler", question))
+    is_interview = not asked["scheduler"] or not (asked["members"] or scheduler.members)
+    named = asked["members"] or ",".join(scheduler.members)
+    members = _entries(named or _ask("--members", "The head nodes, highest priority first"))
+    witness = asked["witness"] or ""
+    if is_interview and len(members) == 2 and not (witness or asked["lock_file"]):
+        witness = _ask("--witness", "A third machine that only votes (or none)", optional=True)
+    witnesses = _entries(witness)
+    _require_different(members, witnesses)
+    state = asked["state"] or ""
+    if is_interview and not (state or scheduler.state):
+        state = _ask("--state", "The scheduler's files, to replicate (or none)", optional=True)
+    return Wish(
+        scheduler,
+        members,
+        witnesses,
+        _address(asked["address"], scheduler),
+        tuple(map(_path, values.entries(state) or map(str, scheduler.state))),
+        asked["state_is"] or "",
+        _path(asked["lock_file"]) if asked["lock_file"] else None,
+        asked["settings"],
+    )
+
+
+def _ask(option: str, question: str, *, optional: bool = False) -> str:
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise click.UsageError(f"{option} is needed")
+    default = "" if optional else None
+    answer: str = click.prompt(question, default=default, show_default=False, err=True)
+    return "" if answer.strip().lower() == "none" else answer.strip()
+
+
+def _entries(text: str) -> tuple[Address, ...]:
+    return tuple(map(entry_of, values.entries(text)))
+
+
+def _require_different(members: tuple[Address, ...], witnesses: tuple[Address, ...]) -> None:
+    hosts = [entry.host.lower() for entry in members + witnesses]
+    if len(members) < 2:
+        raise SetupError("--members needs two head nodes or more: --members cm1,cm2")
+    if twice := [host for host in hosts if hosts.count(host) > 1]:
+        raise SetupError(f"{twice[0]} is named twice; name each machine once")
+
+
+def _address(text: str | None, scheduler: Scheduler) -> ServiceAddress | None:
+    if scheduler.needs_address and not text:
+        text = _ask("--address", "A free address at which clients find it, such as 10.0.0.100/24")
+    try:
+        return service_address.parse(text) if text else None
+    except Refused as refused:
+        raise SetupError(f"--address {text}: {refused}; {refused.remedy}") from refused
+
+
+def _path(text: str) -> Path:
+    if not text.startswith("/") or set(text) & set("$#, "):
+        raise SetupError(f"{text}: write a full path without blanks, commas, $ and #")
+    return Path(text)
+
+
+# --- The answer ---
+
+
+def _print(report: Report, form: str) -> None:
+    if form == "json":
+        click.echo(json.dumps(asdict(report), indent=2))
+        return
+    for choice in report.choices:
+        print_line(choice)
+    changed = [path for path, change in report.files.items() if change != Change.UNCHANGED.value]
+    for path in changed:
+        print_line(f"{'would write' if report.dry_run else 'wrote'} {path}")
+    if not changed:
+        print_line("all files are as they should be; nothing was written")
+    if check := report.check:
+        print_line("")
+        print_line(f"check config: {check.status.upper()}: {check.summary}")
+        for line in check.findings():
+            print_line(line)
+    print_line("")
+    print_line("Next, in this order:" if changed else "What is not done yet of this is next:")
+    print_steps(report.steps)
+
+
+def print_steps(steps: list[Step]) -> None:
+    for number, step in enumerate(steps, start=1):
+        print_line(f"{number}. {step.text}")
+        for command in step.commands:
+            print_line(f"       {command}")

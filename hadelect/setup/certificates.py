@@ -1,0 +1,168 @@
+"""A pool's certificate authority, and what it issues. Keys are ECDSA on P-256."""
+
+import ipaddress
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Self
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from hadelect.config.values import is_literal
+from hadelect.setup import SetupError
+
+DAYS = 5 * 365
+AUTHORITY_DAYS = 30 * 365
+CLOCKS_DIFFER = timedelta(days=1)  # A certificate is valid from so long ago.
+LONGEST_COMMON_NAME = 64
+PEM = serialization.Encoding.PEM
+
+Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """The three files of one machine, as PEM."""
+
+    cert: bytes
+    key: bytes
+    ca: bytes
+
+    def is_whole_for(self, host: str) -> bool:
+        """Whether the key, the authority and the host all fit the certificate."""
+        try:
+            cert, key = certificates_in(self.cert)[0], _key_in(self.key)
+            is_signed = any(_has_signed(one, cert) for one in certificates_in(self.ca))
+        except SetupError:
+            return False
+        return (
+            is_signed and cert.public_key() == key.public_key() and _plain(host) in names_of(cert)
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Authority:
+    cert: x509.Certificate
+    key: Key
+    trusted: bytes  # HAD_TLS_CA: this certificate, and perhaps others.
+
+    @classmethod
+    def new(cls, pool: str) -> Self:
+        key, name = ec.generate_private_key(ec.SECP256R1()), _name(f"hadelect pool {pool}")
+        usage = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
+        cert = (
+            _builder(name, name, key, _now() + timedelta(days=AUTHORITY_DAYS))
+            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(usage, critical=True)
+            .sign(key, hashes.SHA256())
+        )
+        return cls(cert, key, cert.public_bytes(PEM))
+
+    @classmethod
+    def of(cls, trusted: bytes, key_pem: bytes) -> Self:
+        """Raises SetupError."""
+        key = _key_in(key_pem)
+        for cert in certificates_in(trusted):
+            if cert.public_key() == key.public_key():
+                return cls(cert, key, trusted)
+        raise SetupError("the key is of no authority in HAD_TLS_CA; name the right one: --ca-key")
+
+    @property
+    def key_pem(self) -> bytes:
+        return _pem_of(self.key)
+
+    def issue(self, hosts: Sequence[str], days: int = DAYS, *, is_client: bool = False) -> Identity:
+        """It ends with the authority at the latest. Raises SetupError."""
+        end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
+        if end <= _now():
+            raise SetupError(
+                "the authority has ended; docs/admin/configure.md says how to change it"
+            )
+        key = ec.generate_private_key(ec.SECP256R1())
+        names = [_alternative_name(host) for host in dict.fromkeys(map(_plain, hosts))]
+        uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
+        uses += [] if is_client else [ExtendedKeyUsageOID.SERVER_AUTH]
+        signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
+        cert = (
+            _builder(_name(hosts[0]), self.cert.subject, key, end)
+            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+            .add_extension(x509.SubjectAlternativeName(names), critical=False)
+            .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
+            .add_extension(signer, critical=False)
+            .sign(self.key, hashes.SHA256())
+        )
+        return Identity(cert.public_bytes(PEM), _pem_of(key), self.trusted)
+
+
+def certificates_in(pem: bytes) -> list[x509.Certificate]:
+    """At least one. Raises SetupError."""
+    try:
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        raise SetupError(
+            "a file holds no certificate in PEM; `hadelect check config` says which"
+        ) from None
+
+
+def names_of(cert: x509.Certificate) -> list[str]:
+    """Its hosts; or the name of an authority."""
+    for extension in cert.extensions:
+        if isinstance(extension.value, x509.SubjectAlternativeName):
+            return [_plain(str(name.value)) for name in extension.value]
+    return [cert.subject.rfc4514_string()]
+
+
+def is_of_client(cert: x509.Certificate) -> bool:
+    uses = [one.value for one in cert.extensions if isinstance(one.value, x509.ExtendedKeyUsage)]
+    return any(ExtendedKeyUsageOID.SERVER_AUTH not in one for one in uses)
+
+
+def _has_signed(authority: x509.Certificate, cert: x509.Certificate) -> bool:
+    try:
+        cert.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def _key_in(pem: bytes) -> Key:
+    try:
+        key = serialization.load_pem_private_key(pem, None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, Key):
+        raise SetupError("the key must be ECDSA or RSA, in PEM, and not encrypted")
+    return key
+
+
+def _pem_of(key: Key) -> bytes:
+    return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+
+
+def _builder(
+    name: x509.Name, issuer: x509.Name, key: Key, end: datetime
+) -> x509.CertificateBuilder:
+    public, serial = key.public_key(), x509.random_serial_number()
+    builder = x509.CertificateBuilder(issuer, name, public, serial, _now() - CLOCKS_DIFFER, end)
+    return builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
+
+
+def _name(text: str) -> x509.Name:
+    short = text.encode("ascii", "replace").decode()[:LONGEST_COMMON_NAME]
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, short)])
+
+
+def _alternative_name(host: str) -> x509.GeneralName:
+    return x509.IPAddress(ipaddress.ip_address(host)) if is_literal(host) else x509.DNSName(host)
+
+
+def _plain(host: str) -> str:
+    return str(ipaddress.ip_address(host.partition("%")[0])) if is_literal(host) else host.lower()
+
+
+def _now() -> datetime:
+    return datetime.now(UTC)

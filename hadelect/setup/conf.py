@@ -1,0 +1,145 @@
+"""Chooses how a new pool works, and writes its hadelect.conf."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.mounts import file_system_of, mounts
+from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, unmounted
+from hadelect.setup import SetupError
+from hadelect.setup.pool import HAD_PORT, REPLICATION_PORT, with_port
+from hadelect.setup.schedulers import Scheduler
+
+SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
+
+
+@dataclass(frozen=True, slots=True)
+class Wish:
+    """What the administrator has asked for."""
+
+    scheduler: Scheduler
+    members: tuple[Address, ...]
+    witnesses: tuple[Address, ...]
+    address: ServiceAddress | None
+    state: tuple[Path, ...]
+    state_is: str  # local, shared, or "" to find it out.
+    lock_file: Path | None
+    settings: tuple[str, ...]  # NAME=VALUE.
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    mode: str
+    mode_because: str
+    is_shared: bool
+    state_because: str
+    lock_file: Path | None = None
+
+
+def choose(wish: Wish) -> Choice:
+    """The safest mode that these machines allow. Raises SetupError."""
+    is_shared, state_because = _sharing(wish)
+    voters = len(wish.members + wish.witnesses)
+    if voters >= 3 and wish.lock_file is None:
+        because = f"{voters} machines vote, so never two schedulers, also if the network splits"
+        return Choice("majority", because, is_shared, state_because)
+    if lock_file := wish.lock_file or (_lock_beside(wish.state[0]) if is_shared else None):
+        because = "a lock on the shared file system decides, so never two schedulers"
+        return Choice("lock", because, is_shared, state_because, lock_file)
+    because = (
+        "two machines with nothing between them allow no better: if the network splits, each runs"
+        " a scheduler. A third machine (--witness) or a shared file (--lock-file) prevents that"
+    )
+    return Choice("none", because, is_shared, state_because)
+
+
+def _sharing(wish: Wish) -> tuple[bool, str]:
+    """Whether all members see the same state, and what follows from that."""
+    if not wish.state:
+        return False, "nothing is replicated; --state PATH would name the scheduler's files"
+    for path in wish.state:
+        if mount := unmounted(path):
+            raise SetupError(f"{mount} is not mounted, and {path} belongs there; mount it")
+    kinds = {file_system_of(path) for path in wish.state}
+    if wish.state_is:
+        is_shared, why = wish.state_is == "shared", "as you say"
+    elif wish.scheduler.shared_because:
+        is_shared, why = True, wish.scheduler.shared_because
+    elif kinds <= set(SHARED_FILE_SYSTEMS) or kinds <= set(LOCAL_FILE_SYSTEMS):
+        is_shared, why = kinds <= set(SHARED_FILE_SYSTEMS), ", ".join(sorted(kinds))
+    else:
+        raise SetupError(
+            f"the state is on {', '.join(sorted(kinds))}: do all members see the same files there?"
+            " Say --state-is shared, or --state-is local"
+        )
+    paths = " ".join(map(str, wish.state))
+    if is_shared:
+        return True, f"{paths} is shared ({why}), so nothing is replicated"
+    return False, f"{paths} is on each member's own disk ({why}), so it is replicated"
+
+
+def _lock_beside(state: Path) -> Path:
+    return (state if state.is_dir() else state.parent) / "hadelect.lock"
+
+
+def text_of(wish: Wish, choice: Choice) -> str:
+    witnesses = ", ".join(entry.name for entry in wish.witnesses)
+    parts = [
+        "# Written by `hadelect init`: the same file on every member. See `man hadelect.conf`.\n",
+        "# Highest priority first. Each port is used for TCP and UDP.",
+        f"HAD_LIST = {', '.join(entry.name for entry in wish.members)}",
+        witnesses and f"# These vote and never lead.\nHAD_WITNESS_LIST = {witnesses}",
+        f"HAD_POOL = {wish.scheduler.pool}",
+        f"HAD_ARBITRATION = {choice.mode}",
+        choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
+        "\n# Mutual TLS. `hadelect certs` shows when the certificates end, and renews them.",
+        "HAD_TLS_CERT = $(CONFIG_ROOT)/tls/cert.pem",
+        "HAD_TLS_KEY  = $(CONFIG_ROOT)/tls/key.pem",
+        "HAD_TLS_CA   = $(CONFIG_ROOT)/tls/ca.pem\n",
+        wish.scheduler.lines(_guard(wish, choice)),
+        _address_lines(wish.address),
+        _state_lines(wish, choice),
+        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in wish.settings),
+    ]
+    text = "\n".join(str(part) for part in parts if part)
+    return re.sub(r"\n{3,}", "\n\n", re.sub(r" +\n", "\n", text)).rstrip() + "\n"
+
+
+def _guard(wish: Wish, choice: Choice) -> str:
+    """A share that is not mounted is an empty state. In mode lock, the lock is missing then."""
+    if not choice.is_shared or choice.mode == "lock":
+        return ""
+    state = wish.state[0].resolve()
+    above = [mount.point for mount in mounts() if state.is_relative_to(mount.point)]
+    point = max(above, key=lambda point: len(point.parts), default=Path("/"))
+    return f"/usr/bin/mountpoint -q {point}" if point != Path("/") else ""
+
+
+def _address_lines(address: ServiceAddress | None) -> str:
+    if address is None:
+        return ""
+    device = address.device and f" dev {address.device}"
+    return f"# It moves with the scheduler.\nHAD_SERVICE_ADDRESS = {address.interface}{device}\n"
+
+
+def _state_lines(wish: Wish, choice: Choice) -> str:
+    state = f"STATE_FILE = {', '.join(map(str, wish.state))}"
+    if not wish.state:
+        return ""
+    if choice.is_shared:
+        return f"# The scheduler's state, which all members mount.\n{state}\n"
+    return f"""\
+# The scheduler's state, of which each member has a copy.
+{state}
+HAD_USE_REPLICATION = true
+REPLICATION_LIST = {replication_list(wish.members)}
+"""
+
+
+def replication_list(members: Sequence[Address]) -> str:
+    """51450 becomes 41450, 51451 becomes 41451."""
+    below = HAD_PORT - REPLICATION_PORT
+    ports = (one.port - below if one.port > 2 * below else one.port + 1 for one in members)
+    return ", ".join(map(with_port, members, ports))

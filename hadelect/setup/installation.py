@@ -1,0 +1,132 @@
+"""All files that one machine gets from `hadelect init`, and what is left to do afterwards."""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from hadelect.config import own_entry
+from hadelect.config.errors import Refused
+from hadelect.config.model import Address, TlsSpec
+from hadelect.config.mounts import file_system_of
+from hadelect.runtime.foreign import find_foreign
+from hadelect.setup import SetupError
+from hadelect.setup.certificates import Authority, Identity
+from hadelect.setup.conf import SHARED_FILE_SYSTEMS
+from hadelect.setup.files import SECRET, Change, File, content_of
+from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
+from hadelect.setup.parcel import Parcel, Purpose
+from hadelect.setup.pool import Pool, Step, settings_in
+from hadelect.setup.schedulers import Scheduler, scheduler_in
+
+START = "systemctl enable --now"
+
+
+@dataclass(slots=True)
+class Installation:
+    files: list[File]
+    steps: list[Step] = field(default_factory=list)
+    member: Address | None = None  # None on a client.
+
+
+def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
+    """It gets the authority, and a file for each other machine. Raises SetupError."""
+    settings = settings_in(conf, layout.conf)
+    pool = Pool.of(settings)
+    me = own_entry_among(pool.members)
+    authority = _authority(layout, settings.text("HAD_POOL"))
+    identity = _kept_identity(layout, me.host) or authority.issue([me.host])
+    own = other_machine(Parcel(me.host, Purpose.FOUNDER, conf, identity), layout, units)
+    is_new = any(file.change is not Change.UNCHANGED for file in own.files)
+    own.files += [File(layout.authority_key, authority.key_pem, SECRET)]
+    own.files += [layout.record(me.host, identity)]
+    others = [entry.host for entry in pool.voters if entry != me]
+    for host in others:
+        if is_new or content_of(layout.record_of(host)) is None:
+            own.files += layout.to_carry(
+                Parcel(host, Purpose.FOUNDER, conf, authority.issue([host]))
+            )
+    own.steps.insert(0, carry_step(layout, others, "hadelect init --from"))
+    return own
+
+
+def carry_step(layout: Layout, hosts: list[str], command: str) -> Step:
+    lines = []
+    for host in hosts:
+        path, there = layout.parcel_of(host), f"[{host}]" if ":" in host else host
+        lines.append(f"scp {path} {there}: && ssh {host} '{command} {path.name} && rm {path.name}'")
+    return Step("Carry each file to its machine. It holds that machine's key:", tuple(lines))
+
+
+def _authority(layout: Layout, pool: str) -> Authority:
+    key, trusted = content_of(layout.authority_key), content_of(layout.tls.ca)
+    return Authority.of(trusted, key) if key and trusted else Authority.new(pool)
+
+
+def _kept_identity(layout: Layout, host: str) -> Identity | None:
+    """That of an earlier run, if our authority has issued it."""
+    paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
+    identity = Identity(*(content_of(path) or b"" for path in paths))
+    return identity if layout.authority_key.exists() and identity.is_whole_for(host) else None
+
+
+def own_entry_among(entries: tuple[Address, ...]) -> Address:
+    """Raises SetupError."""
+    try:
+        return own_entry.find(entries, None, own_entry.this_host())
+    except Refused as refused:
+        hosts = " or ".join(entry.host for entry in entries)
+        raise SetupError(f"run this on {hosts}: {refused}") from refused
+
+
+def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
+    """Raises SetupError."""
+    settings = settings_in(parcel.conf, layout.conf)
+    cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
+    tls = TlsSpec(cert, key, ca) if cert and key and ca else layout.tls
+    conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
+    files = [conf, *identity_files(tls, parcel.identity)]
+    if parcel.purpose is Purpose.CLIENT:
+        return Installation(files, [Step("Ask the pool:", ("hadelect status",))])
+    pool = Pool.of(settings)
+    named = tuple(entry for entry in pool.voters if entry.host.lower() == parcel.host.lower())
+    me = own_entry_among(named or pool.voters)
+    files += unit_files(units)
+    if me in pool.witnesses:
+        steps = [Step("Start the witness:", (f"{START} hadelect-had",))]
+    else:
+        _require_own_disk(pool)
+        scheduler = scheduler_in(settings)
+        files += drop_ins(units, scheduler.example, replicates=pool.replicates)
+        steps = _steps(pool, scheduler, me, is_new=parcel.purpose is Purpose.FOUNDER)
+    if parcel.purpose is Purpose.NEWCOMER:
+        add = f"hadelect member add {me.name}{' --witness' * (me in pool.witnesses)}"
+        steps.append(Step("On a member of the pool:", (add,)))
+    if me in pool.members:
+        steps.append(Step("Once, on any member, prove the pool:", ("hadelect drill",)))
+    return Installation(files, steps, me)
+
+
+def _require_own_disk(pool: Pool) -> None:
+    """The first machine may export to this one what it has on its own disk."""
+    for path in pool.state if pool.replicates else ():
+        if (kind := file_system_of(path)) in SHARED_FILE_SYSTEMS:
+            raise SetupError(
+                f"{path} is on {kind} here, so it must not be replicated; begin again on the first"
+                " machine with --state-is shared --force"
+            )
+
+
+def _steps(pool: Pool, scheduler: Scheduler, me: Address, *, is_new: bool) -> list[Step]:
+    steps = [*scheduler.preparations(pool), *scheduler.stops(pool)]
+    units = "hadelect-replication hadelect-had" if pool.replicates else "hadelect-had"
+    if not is_new:
+        return [*steps, Step("Start this member:", (f"{START} {units}",))]
+    if pool.replicates:
+        runs_here = find_foreign([scheduler.program], supervisor=0)[1]
+        where = "On the member where the scheduler ran last, if it ever ran,"
+        where = f"On {me.host}, where the scheduler runs now," if runs_here else where
+        adopt = (f"{START} hadelect-replication", "hadelect state adopt --reason migration")
+        steps.append(Step(f"{where} make its files the pool's state once it has stopped:", adopt))
+    steps.append(Step("Only then, on every member:", (f"{START} {units}",)))
+    if pool.witnesses:
+        steps.append(Step("On every witness:", (f"{START} hadelect-had",)))
+    return steps

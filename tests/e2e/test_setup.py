@@ -1,0 +1,68 @@
+"""From `hadelect init` to a proven pool with TLS, and what `hadelect certs` does to it later."""
+
+import subprocess
+import sys
+from collections.abc import Callable
+
+from tests.e2e.administrator import status_ok, typed
+from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
+from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
+
+Build = Callable[[Pool], Lab]
+EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
+
+
+def init(host: Host, *words: object) -> str:
+    command = [sys.executable, "-P", "-c", CONSOLE_SCRIPT, "init", "--root", host.home, *words]
+    done = subprocess.run(
+        [*host.inside(), *map(str, command)],
+        env=environment(),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    host.config = host.home / "etc/hadelect/hadelect.conf"
+    return done.stdout
+
+
+def carried(first: Host, host: Host) -> str:
+    return str(first.config.parent / f"carry/{host.address}.json")
+
+
+def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
+    lab = build(Pool("majority", hosts=4, servers=1, preset=""))
+    (first, second, witness, newcomer), (client,) = lab.hosts, lab.servers
+    init(
+        first,
+        *("--scheduler", f"{sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain"),
+        *("--members", f"{first.address},{second.address}", "--witness", witness.address),
+        *("--address", "10.77.0.100/24", "--set", "HAD_LEASE_DURATION=10"),
+        *("--set", f"HAD_STATE_DIR={lab.journal.path.parent}/$(IP_ADDRESS)"),
+    )
+    for host in (second, witness):
+        assert "check config: OK" in init(host, "--from", carried(first, host))
+    lab.start(first, second, witness)
+    lab.settled()
+    typed(witness, "drill", "--yes", "--stay", "0")
+    before = lab.ran()
+
+    typed(first, "certs", "issue", client.address, "--client")
+    init(client, "--from", carried(first, client))
+    ends = second.metric(EXPIRY)
+    typed(first, "certs", "renew", "--days", "4000")
+    for host in (second, witness, client):
+        typed(host, "certs", "install", carried(first, host))
+    assert all(host.metric(EXPIRY) > ends for host in (first, second, witness))
+    assert typed(client, "leader").strip() == before.member
+
+    typed(first, "certs", "issue", newcomer.address)
+    assert f"hadelect member add {newcomer.name}" in init(
+        newcomer, "--from", carried(first, newcomer)
+    )
+    newcomer.start()
+    until(newcomer.status, STARTS, newcomer.tail)
+    typed(first, "member", "add", newcomer.name)
+    status_ok(lab.hosts)
+    assert lab.ran().pid == before.pid
+    lab.never_two()

@@ -1,0 +1,51 @@
+"""A machine whose /etc is a directory of the test, and which is the member 127.0.0.1."""
+
+import io
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from hadelect.cli.main import cli
+
+MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
+WITNESS = ("--witness", "10.77.0.3")
+PROGRAM = ("--scheduler", "/bin/sleep 9876")
+
+
+class Keyboard(io.BytesIO):
+    def isatty(self) -> bool:
+        return True
+
+
+class Machine:
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.etc = root / "etc/hadelect"
+        self.conf = self.etc / "hadelect.conf"
+
+    def run(self, *words: object, code: int = 0, typed: str = "") -> Result:
+        stdin = Keyboard(typed.encode()) if typed else None
+        result = CliRunner().invoke(cli, list(map(str, words)), stdin, catch_exceptions=False)
+        assert result.exit_code == code, result.output
+        return result
+
+    def init(self, *words: object, code: int = 0, typed: str = "") -> Result:
+        return self.run("init", "--root", self.root, *words, code=code, typed=typed)
+
+    def report(self, *words: object) -> dict:
+        return json.loads(self.init(*words, "--format", "json").stdout)
+
+    def certs(self, *words: object, code: int = 0) -> Result:
+        return self.run("certs", *words, "--config", self.conf, code=code)
+
+    def files(self) -> dict[Path, tuple[bytes, int]]:
+        found = (path for path in self.root.rglob("*") if path.is_file())
+        return {path: (path.read_bytes(), path.stat().st_ino) for path in found}
+
+
+@pytest.fixture
+def machine(tmp_path: Path, tmp_path_factory, monkeypatch: pytest.MonkeyPatch) -> Machine:
+    monkeypatch.setenv("_CONDOR_HAD_STATE_DIR", str(tmp_path_factory.mktemp("had")))
+    return Machine(tmp_path / "root")

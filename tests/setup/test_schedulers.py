@@ -1,0 +1,110 @@
+"""What `hadelect init` reads in each scheduler's own files."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.load import load
+from hadelect.setup.layout import deploy
+from hadelect.setup.pool import settings_in
+from tests.setup.conftest import WITNESS, Machine
+
+ADDRESS = ("--address", "10.0.0.100/24")
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The three schedulers are installed here."""
+    home = tmp_path / "home"
+    (home / "server_priv").mkdir(parents=True)
+    for program in ("slurmctld", "pbs_server", "condor_negotiator"):
+        (home / program).touch(0o755)
+    (home / "server_name").write_text("127.0.0.1,10.77.0.2\n")
+    (home / "slurm.conf").write_text("ClusterName=c\nInclude more.conf\nMessageTimeout=30\n")
+    (home / "more.conf").write_text(
+        f"SlurmctldHost=127.0.0.1,10.77.0.2(head)\nStateSaveLocation={home}/server_priv\n"
+    )
+    (home / "condor_config").write_text(
+        f"SBIN = {home}\nSPOOL = {home}\nHAD_LIST = 127.0.0.1:51450, 10.77.0.2:51450\n"
+    )
+    monkeypatch.setenv("PATH", f"{home}:{os.environ['PATH']}")
+    monkeypatch.setenv("PBS_HOME", str(home))
+    monkeypatch.setenv("SLURM_CONF", str(home / "slurm.conf"))
+    monkeypatch.setenv("CONDOR_CONFIG", str(home / "condor_config"))
+    return home
+
+
+def commands(report: dict) -> list[str]:
+    return [command for step in report["steps"] for command in step["commands"]]
+
+
+@pytest.mark.parametrize(
+    ("scheduler", "example"),
+    [
+        ("htcondor", "htcondor/hadelect.conf"),
+        ("slurm", "slurm/hadelect.conf"),
+        ("torque", "pbs/hadelect-replicated.conf"),
+    ],
+)
+def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler, example):
+    """But for names and places. The scheduler's own files stay as they are."""
+    theirs = {path: path.read_bytes() for path in home.iterdir() if path.is_file()}
+    machine.init("--scheduler", scheduler, *WITNESS, *ADDRESS * (scheduler == "slurm"))
+    written, wanted = (
+        dict(settings_in(path.read_text(), path).in_force())
+        for path in (machine.conf, deploy() / example)
+    )
+    differing = {name for name in wanted if wanted[name] != written[name]}
+    assert {name for name in differing if "/" not in wanted[name] + written[name]} <= {
+        *("HAD_LIST", "HAD_WITNESS_LIST", "HAD_ARGS", "REPLICATION_LIST", "REPLICATION_ARGS")
+    }
+    assert {name for name in wanted if wanted[name] and not written[name]} == {
+        *("HAD_ARGS", "REPLICATION_ARGS")
+    }
+    assert list(machine.root.glob("etc/systemd/system/hadelect-had.service.d/*.conf"))
+    assert {path: path.read_bytes() for path in theirs} == theirs
+
+
+def test_slurms_own_backup_proves_a_shared_state(machine: Machine, home: Path):
+    with (home / "more.conf").open("w") as file:
+        file.write(f"SlurmctldHost=127.0.0.1\nSlurmctldHost=10.77.0.2\nStateSaveLocation={home}\n")
+    report = machine.report("--scheduler", "slurm", *ADDRESS)
+    config = load(machine.conf)
+    assert (config.replication, config.lock_file) == (None, home / "hadelect.lock")
+    assert "SlurmctldHost=127.0.0.1,10.77.0.2(10.0.0.100)" in commands(report)
+    (drop_in,) = machine.root.glob("etc/systemd/system/*.d/*")
+    assert "hadelect-replication" not in drop_in.read_text()
+
+
+def test_slurms_probe_waits_longer_than_its_commands(machine: Machine, home: Path):
+    (home / "slurm.conf").write_text("Include more.conf\nmessagetimeout=100\n")
+    machine.init("--scheduler", "slurm", *ADDRESS)
+    assert dict(load(machine.conf).errands)["CHECK"].timeout == 110
+
+
+def test_slurm_needs_an_address(machine: Machine):
+    assert "--address is needed" in machine.init("--scheduler", "slurm", code=2).stderr
+
+
+def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home: Path):
+    with (home / "condor_config").open("a") as file:
+        file.write(
+            "HAD_LIST = <127.0.0.1:9618?sock=had>, 10.77.0.2:9618\nHAD_USE_PRIMARY = TRUE\n"
+            "DAEMON_LIST = MASTER COLLECTOR NEGOTIATOR HAD SCHEDD\n"
+        )
+    report = machine.report("--scheduler", "htcondor")
+    config = load(machine.conf)
+    assert [entry.name for entry in config.members] == ["127.0.0.1:51450", "10.77.0.2:51450"]
+    assert config.use_primary
+    assert config.replication.roots == (home / "Accountantnew.log",)
+    assert any("'DAEMON_LIST = MASTER, COLLECTOR, SCHEDD'" in one for one in commands(report))
+
+
+@pytest.mark.parametrize(
+    ("scheduler", "file"),
+    [("htcondor", "condor_config"), ("slurm", "more.conf"), ("torque", "server_name")],
+)
+def test_a_configuration_that_cannot_be_read(machine: Machine, home: Path, scheduler, file):
+    (home / file).unlink()
+    assert "cannot be read" in machine.init("--scheduler", scheduler, code=1).stderr
