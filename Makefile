@@ -12,6 +12,7 @@ SEEDS ?= 1000
 SOAK ?= 3600
 PYTEST ?=
 BENCH ?=
+RPM_PYTHON ?= 3.11
 ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
 PYTHON := $(BIN)/python
@@ -26,10 +27,10 @@ MORE := btrfs-progs faketime rsync xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
-MACHINES := debootstrap systemd-container
+MACHINES := debootstrap rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev deb demo test test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb rpm demo test test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -48,7 +49,11 @@ $(VENV)/developed: $(VENV)/installed
 
 # dist/hadelect_*.deb, for the Debian or Ubuntu release of this machine.
 deb:
-	scripts/deb/build dist
+	scripts/package/deb dist
+
+# dist/hadelect-*.rpm, for RHEL, Alma and Rocky 9 with their python3.11, or with RPM_PYTHON=3.12.
+rpm:
+	scripts/package/rpm dist $(RPM_PYTHON)
 
 demo: install
 	$(BIN)/hadelect demo

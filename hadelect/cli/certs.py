@@ -269,6 +269,8 @@ def _install(site: Site, files: list[File]) -> None:
             )
             raise Failure(text, Exit.REFUSED)
         print_line("the member on this machine uses it from now on")
+    else:
+        print_line("no member runs here; one that starts will use it")
 
 
 def _listener(path: Path) -> int:

@@ -13,6 +13,9 @@ EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
 
 
 def init(host: Host, *words: object) -> str:
+    host.config = host.home / "etc/hadelect/hadelect.conf"
+    (host.config.parent / "config.d").mkdir(parents=True)
+    (host.config.parent / "config.d/lab.conf").write_text(f"HAD_STATE_DIR = {host.home}/state")
     command = [sys.executable, "-P", "-c", CONSOLE_SCRIPT, "init", "--root", host.home, *words]
     done = subprocess.run(
         [*host.inside(), *map(str, command)],
@@ -22,7 +25,6 @@ def init(host: Host, *words: object) -> str:
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    host.config = host.home / "etc/hadelect/hadelect.conf"
     return done.stdout
 
 
@@ -38,7 +40,6 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
         *("--scheduler", f"{sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain"),
         *("--members", f"{first.address},{second.address}", "--witness", witness.address),
         *("--address", "10.77.0.100/24", "--set", "HAD_LEASE_DURATION=10"),
-        *("--set", f"HAD_STATE_DIR={lab.journal.path.parent}/$(IP_ADDRESS)"),
     )
     for host in (second, witness):
         assert "check config: OK" in init(host, "--from", carried(first, host))

@@ -1,0 +1,37 @@
+"""`make rpm`, as far as Debian's rpm goes: it installs into a throw-away copy of this machine."""
+
+from pathlib import Path
+
+from tests.real.machines import run
+from tests.real.packages import CHECKOUT
+
+# Without a network, and without the systemd of this machine.
+IN_A_COPY = """
+cd "$1"; mkdir copy; mount -t tmpfs tmpfs copy; mkdir copy/upper copy/work copy/root
+mount -t overlay overlay -o lowerdir=/,upperdir=copy/upper,workdir=copy/work copy/root
+mount -t proc proc copy/root/proc; mount -t tmpfs tmpfs copy/root/run
+mount --rbind /dev copy/root/dev
+cp hadelect-*.rpm copy/root/run/
+ip link set lo up
+chroot copy/root env -i PATH=/usr/sbin:/usr/bin HOME=/root sh -exc "$2"
+"""
+LIFE = """
+rpm --install --nodeps /run/hadelect-*.rpm
+rpm --verify --nodeps hadelect
+hadelect init --scheduler '/bin/sleep 9876' --members 127.0.0.1,10.77.0.2 --witness 10.77.0.3
+hadelect demo --for 5
+rpm --upgrade --nodeps --force /run/hadelect-*.rpm
+hadelect certs
+test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect-had.service
+rpm --erase hadelect
+test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadelect.conf
+"""
+
+
+def test_it_installs_runs_and_goes(tmp_path: Path) -> None:
+    series = Path("/usr/bin/python3").resolve().name.removeprefix("python")
+    run(CHECKOUT / "scripts/package/rpm", tmp_path, series)
+    apart = ("unshare", "--mount", "--net", "--pid", "--fork")
+    printed = run(*apart, "sh", "-ec", IN_A_COPY, "-", tmp_path, LIFE)
+    assert "check config: OK" in printed
+    assert "overlaps of two schedulers: 0" in printed
