@@ -35,6 +35,7 @@ LEASE_SECONDS = 8.0  # So long after this command's death the members end the dr
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
 SAVE_SECONDS = 600.0
+RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
 SETTLE_SECONDS = 10.0  # After a move, the members may need so long to allow the next one.
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
@@ -80,7 +81,7 @@ class CannotBegin(Exception):
 @click.option(
     "--wait",
     type=click.FloatRange(min=1, max=3600),
-    default=60.0,
+    default=300.0,
     show_default=True,
     metavar="SECONDS",
     help="How long a move, a start and the first probe may each take.",
@@ -235,22 +236,24 @@ class Drill:
     async def _take_turns(self) -> None:
         working = self._home
         for trial in self._trials:
-            await self._try(trial)
+            await self._try(trial, working)
             if trial.verdict == FAILED:
                 _progress(f"{trial.member}: failed")
                 await self._return(working if trial.member == self._home else self._home)
                 return
             working = trial.member
 
-    async def _try(self, trial: Trial) -> None:
+    async def _try(self, trial: Trial, leader: str) -> None:
         name = trial.member
         _progress(f"{name}: takes over")
         began, reply = await self._hand_over(name)
         if not (reply.ok or reply.late):
-            trial.verdict, trial.because = FAILED, f"the handover was refused: {reply.text}"
-            trial.remedy = f"see `hadelect explain {name}`"
+            trial.verdict, trial.because = FAILED, f"{leader} has not handed over: {reply.text}"
+            trial.remedy = "see `hadelect status`"
             return
-        reply = await self._step(name, DrillRequest.RUNS, self._wait)
+        moved, reply = reply, await self._step(name, DrillRequest.RUNS, self._wait)
+        if not (reply.ok or moved.ok):
+            reply.text += f" (the handover: {moved.text})"
         if reply.ok:
             trial.seconds_without_scheduler = round(boottime() - began, 2)
             _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; is it well?")
@@ -261,7 +264,7 @@ class Drill:
             trial.verdict, self._proved[name] = PASSED, int(time.time())
             return
         trial.verdict, trial.because = FAILED, reply.text
-        trial.remedy = f"repair this there, then `hadelect retry {name}` and drill again"
+        trial.remedy = f"repair it, then `hadelect retry {name}`"
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
         """Also returns when the attempt began that counted."""
@@ -277,8 +280,11 @@ class Drill:
     async def _return(self, to: str) -> None:
         """The member that failed may be handing over by itself at this moment."""
         _progress(f"the scheduler returns to {to}")
-        until = boottime() + self._wait
-        while boottime() < until and not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
+        until = boottime() + min(self._wait, RETURN_SECONDS)
+        while not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
+            if boottime() > until:
+                self._voters.remove(self._home)  # Its lease runs out, and then it tries by itself.
+                return
             request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
             if not (await self._send(request, self._wait)).ok:
                 await asyncio.sleep(RETRY_SECONDS)
@@ -313,16 +319,18 @@ def _print(report: Report, form: str) -> None:
     print_line(f"{report.status.upper()}: {report.summary}")
     if report.members:
         console().print(table_of([_row(trial) for trial in report.members]))
+    for trial in report.members:
+        if trial.because:
+            print_line(f"{trial.member}: {trial.because}")
     for warning in report.warnings:
         print_line(f"warning: {warning}")
 
 
 def _row(trial: Trial) -> dict[str, str | Text]:
     seconds = trial.seconds_without_scheduler
-    verdict = f"{trial.verdict}: {trial.because}" if trial.because else trial.verdict
     return {
         "MEMBER": trial.member,
         "NO SCHEDULER": "-" if seconds is None else f"{seconds:.1f} s",
-        "VERDICT": Text(verdict, {PASSED: "green", FAILED: "red"}.get(trial.verdict, "")),
+        "VERDICT": Text(trial.verdict, {PASSED: "green", FAILED: "red"}.get(trial.verdict, "")),
         "REMEDY": trial.remedy or "-",
     }

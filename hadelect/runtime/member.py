@@ -189,8 +189,15 @@ class Member:
         async def hand_over(request: HandoverRequest) -> CommandReply:
             return await self._commands.handover(request)
 
-        proofs, unready = self._prepared.proofs, self._readiness.teller()
-        return Drill(DrillDeps(self.driver, lambda: self.config, proofs, unready, hand_over))
+        deps = DrillDeps(
+            self.driver,
+            config=lambda: self.config,
+            proofs=self._prepared.proofs,
+            unready=self._readiness.teller(),
+            address_trouble=lambda: self._address.trouble if self._address else "",
+            hand_over=hand_over,
+        )
+        return Drill(deps)
 
     def _new_address_keeper(self) -> Keeper | None:
         address = self.config.service_address

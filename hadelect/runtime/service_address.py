@@ -2,12 +2,12 @@
 
 The address gets a lifetime that ends before the leader's authority, and a thread renews it. So the
 kernel removes it in time even if all of hadelect is killed or frozen. Lifetimes are whole seconds,
-and the kernel is up to LATE_MS late. With a lease of 3 s:
+and the kernel ends them late: by less than LATE_MS, and long ones by more. With a lease of 3 s:
 
     0.00 s  a heartbeat is acknowledged: authority until 3.0; lifetime 2 s
     0.50 s  the next one: authority until 3.5; lifetime 2 s
     0.60 s  all of hadelect freezes
-    2.6 to 3.2 s  the kernel removes the address
+    2.5 to 3.0 s  the kernel removes the address
     3.53 s  another member may lead
 """
 
@@ -35,7 +35,10 @@ LATE_MS = 600
 RENEW_SECONDS = 0.2
 ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)  # Linux ignores a change within a second of the last.
 LOOK_SECONDS = 5.0  # Between two looks at the device, and two questions to the neighbours.
+RETRY_MS = 600_000  # So long a member that failed to hold the address is not ready.
 NET_ADMIN_AND_RAW = 1 << 12 | 1 << 13
+
+Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class PlaceError(OSError):
@@ -45,19 +48,21 @@ class PlaceError(OSError):
 @dataclass(frozen=True, slots=True)
 class Place:
     device: netlink.Device
-    has_route: bool  # Another address of the device is in the same subnet.
+    # /32 or /128 if the device has the subnet already. Else the kernel could make it the source of
+    # the machine's connections, or the primary address, whose removal takes the others along.
+    prefix: int
 
 
 def place_of(address: ServiceAddress) -> Place:
     """Where the address belongs on this machine. Raises OSError."""
     interface, devices = address.interface, netlink.devices()
     assigned = [(ipaddress.ip_address(one.ip), one) for one in netlink.addresses() if one.ip]
-    if any(ip == interface.ip and one.is_permanent for ip, one in assigned):
+    if any(ip == interface.ip and one.is_fixed for ip, one in assigned):
         raise PlaceError(
             "this machine has it as a fixed address: choose a free one, or remove it from the"
             " network's configuration and with `ip address delete`"
         )
-    near = [one for ip, one in assigned if ip != interface.ip and ip in interface.network]
+    near = [one for ip, one in assigned if _is_in_subnet(interface.ip, ip, one.prefix)]
     if address.device:
         found = [device for device in devices if device.name == address.device]
     else:
@@ -66,16 +71,18 @@ def place_of(address: ServiceAddress) -> Place:
         raise PlaceError(f"there is no device {address.device}: correct the name")
     if len(found) != 1:
         how_many = "more than one device is" if found else "no device is"
-        raise PlaceError(
-            f"{how_many} in {interface.network}: correct the address, or add `dev NAME` to it"
-        )
+        raise PlaceError(f"{how_many} in its subnet: correct the address, or add `dev NAME` to it")
     (device,) = found
     if not device.is_up:
         raise PlaceError(f"{device.name} is down: check its link")
     if _capabilities() & NET_ADMIN_AND_RAW != NET_ADMIN_AND_RAW:
         raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
-    same = (one.device == device.index and one.prefix == address.prefix for one in near)
-    return Place(device, has_route=any(same))
+    has_subnet = any(one.device == device.index for one in near)
+    return Place(device, interface.max_prefixlen if has_subnet else address.prefix)
+
+
+def _is_in_subnet(ip: Ip, other: Ip, prefix: int) -> bool:
+    return ip != other and ip in ipaddress.ip_network((other, prefix), strict=False)
 
 
 def _capabilities() -> int:
@@ -98,7 +105,8 @@ def _in_words(address: ServiceAddress, error: OSError) -> str:
 def lifetime(left_ms: int, lease_ms: int) -> int:
     """Whole seconds that end within `left_ms` of authority; 0 = there is no such lifetime."""
     least = 1 if lease_ms < SHORTEST_LEASE * 1000 and left_ms > 0 else 0
-    return max(least, (left_ms - LATE_MS) // 1000)
+    seconds = (left_ms - max(LATE_MS, left_ms // 4)) // 1000
+    return min(max(least, seconds), netlink.LONGEST_SECONDS)
 
 
 class Holder:
@@ -149,20 +157,30 @@ class Holder:
             if over.is_set():
                 return
             try:
-                self._place = self._place or place_of(self._address)
+                self._place = self._place or self._prepared_place()
                 self._extend(self._place)
                 self._announce_if_due(self._place)
                 self.trouble = ""
             except OSError as error:
                 self._place, self.trouble = None, _in_words(self._address, error)
 
+    def _prepared_place(self) -> Place:
+        place = place_of(self._address)
+        if place.prefix < 32 and self._address.interface.version == 4:
+            with contextlib.suppress(OSError):  # Addresses that come later shall outlive ours.
+                Path(f"/proc/sys/net/ipv4/conf/{place.device.name}/promote_secondaries").write_text(
+                    "1"
+                )
+        return place
+
     def _extend(self, place: Place) -> None:
         address, (until, lease_ms), now = self._address, self.authority, boottime_ms()
         seconds = lifetime(until - now, lease_ms)
+        if not seconds and now >= self._expires_at:
+            raise PlaceError("the lease is renewed too late for it: raise HAD_LEASE_DURATION")
         if not seconds or now + 1000 * seconds < self._expires_at <= until - LATE_MS:
             return  # The present lifetime is the better one.
-        index = place.device.index
-        netlink.add(address.packed, address.prefix, index, seconds, has_route=place.has_route)
+        netlink.add(address.packed, place.prefix, place.device.index, seconds)
         if now >= self._expires_at:  # It is new here, or has lapsed.
             self.announce()
         self._expires_at = now + 1000 * seconds
@@ -191,12 +209,17 @@ class Keeper(Observer):
         self._holder = Holder(address)
         self._view: object = None  # The term and the members in reach, while it leads.
         self._trouble = ""
+        self._failure = ("", 0)  # Why it gave the address up, and until when that counts.
         self._conflict = ""
 
     @property
+    def trouble(self) -> str:
+        """Why the leader lacks the address. A standby's trouble is in its row of the status."""
+        return self._holder.trouble or (self._trouble if self._holder.is_taken else "")
+
+    @property
     def warnings(self) -> list[str]:
-        """A standby's trouble is in its row of the status."""
-        return [self._trouble if self._holder.is_taken else "", self._conflict]
+        return [self.trouble, self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
         """This comes before the effects: before a start, and before a Resign is sent."""
@@ -219,7 +242,7 @@ class Keeper(Observer):
         suspects: list[str] = []
         while True:
             trouble, answers = await self._look()
-            await self._on_trouble(trouble or self._holder.trouble)
+            await self._on_trouble(trouble)
             # A move makes two answer for a moment: only the same ones twice are a conflict.
             is_too_many = len(answers) + self._holder.is_taken > 1
             self._on_conflict(answers if is_too_many and answers == suspects else [])
@@ -235,15 +258,22 @@ class Keeper(Observer):
         except OSError as error:
             return _in_words(self._address, error), []
 
-    async def _on_trouble(self, trouble: str) -> None:
-        """A leader without the address makes way, but only for a member that can take it."""
-        was, self._trouble = self._trouble, trouble
-        self._deps.unready(trouble)
-        driver = self._deps.driver
-        if trouble and was and driver.state.leading:
-            for name in _ready_members(driver.rules, driver.state):
-                if await self._deps.hand_over(name, trouble):
-                    return
+    async def _on_trouble(self, seen: str) -> None:
+        """A leader without the address makes way, but only for a member that can take it.
+
+        What only a leader can find out counts for a while, or the scheduler would move in circles.
+        """
+        was, self._trouble = self._trouble, seen or self._holder.trouble
+        trouble, driver = self._trouble, self._deps.driver
+        failure, until = self._failure
+        self._deps.unready(trouble or (failure if boottime_ms() < until else ""))
+        if not (trouble and was and driver.state.leading):
+            return
+        if not seen:
+            self._failure = (trouble, boottime_ms() + RETRY_MS)
+        for name in _ready_members(driver.rules, driver.state):
+            if await self._deps.hand_over(name, trouble):
+                return
 
     def _on_conflict(self, answers: list[str]) -> None:
         conflict = ""

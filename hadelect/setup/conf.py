@@ -13,6 +13,12 @@ from hadelect.setup.pool import HAD_PORT, REPLICATION_PORT, with_port
 from hadelect.setup.schedulers import Scheduler
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
+# What `init` chooses, or has an option for: no --set may change it behind its back.
+CHOSEN = re.compile(
+    r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|ARBITRATION|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
+    r"|CONTROLLEE)|STATE_FILE)",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +46,11 @@ class Choice:
 
 def choose(wish: Wish) -> Choice:
     """The safest mode that these machines allow. Raises SetupError."""
+    for name in (setting.partition("=")[0].strip() for setting in wish.settings):
+        if CHOSEN.fullmatch(name):
+            raise SetupError(
+                f"--set {name}: init chooses this; use its options, or edit the file later"
+            )
     is_shared, state_because = _sharing(wish)
     voters = len(wish.members + wish.witnesses)
     if voters >= 3 and wish.lock_file is None:
@@ -63,15 +74,17 @@ def _sharing(wish: Wish) -> tuple[bool, str]:
         if mount := unmounted(path):
             raise SetupError(f"{mount} is not mounted, and {path} belongs there; mount it")
     kinds = {file_system_of(path) for path in wish.state}
+    named = ", ".join(sorted(kinds))
     if wish.state_is:
         is_shared, why = wish.state_is == "shared", "as you say"
-    elif wish.scheduler.shared_because:
-        is_shared, why = True, wish.scheduler.shared_because
-    elif kinds <= set(SHARED_FILE_SYSTEMS) or kinds <= set(LOCAL_FILE_SYSTEMS):
-        is_shared, why = kinds <= set(SHARED_FILE_SYSTEMS), ", ".join(sorted(kinds))
+    elif kinds <= set(SHARED_FILE_SYSTEMS):
+        is_shared, why = True, named
+    elif kinds <= set(LOCAL_FILE_SYSTEMS) and not wish.scheduler.shared_because:
+        is_shared, why = False, named
     else:
+        doubt = wish.scheduler.shared_because and f", but {wish.scheduler.shared_because}"
         raise SetupError(
-            f"the state is on {', '.join(sorted(kinds))}: do all members see the same files there?"
+            f"the state is on {named}{doubt}: do all members see the same files there?"
             " Say --state-is shared, or --state-is local"
         )
     paths = " ".join(map(str, wish.state))

@@ -1,12 +1,16 @@
 """All files that one machine gets from `hadelect init`, and what is left to do afterwards."""
 
+import socket
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from hadelect.config import own_entry
+from hadelect.config.checks import LONGEST_SOCKET_PATH
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, TlsSpec
 from hadelect.config.mounts import file_system_of
+from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
+from hadelect.config.values import Settings
 from hadelect.runtime.foreign import find_foreign
 from hadelect.setup import SetupError
 from hadelect.setup.certificates import Authority, Identity
@@ -26,46 +30,78 @@ class Installation:
     steps: list[Step] = field(default_factory=list)
     member: Address | None = None  # None on a client.
 
+    @property
+    def conf(self) -> File:
+        return self.files[0]
+
 
 def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     """It gets the authority, and a file for each other machine. Raises SetupError."""
     settings = settings_in(conf, layout.conf)
-    pool = Pool.of(settings)
+    pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
     me = own_entry_among(pool.members)
-    authority = _authority(layout, settings.text("HAD_POOL"))
-    identity = _kept_identity(layout, me.host) or authority.issue([me.host])
+    identity = _kept_identity(layout, me.host) or issuer.issue(me.host)
     own = other_machine(Parcel(me.host, Purpose.FOUNDER, conf, identity), layout, units)
-    is_new = any(file.change is not Change.UNCHANGED for file in own.files)
-    own.files += [File(layout.authority_key, authority.key_pem, SECRET)]
-    own.files += [layout.record(me.host, identity)]
-    others = [entry.host for entry in pool.voters if entry != me]
-    for host in others:
-        if is_new or content_of(layout.record_of(host)) is None:
-            own.files += layout.to_carry(
-                Parcel(host, Purpose.FOUNDER, conf, authority.issue([host]))
-            )
-    own.steps.insert(0, carry_step(layout, others, "hadelect init --from"))
+    change = own.conf.change
+    waiting = []
+    for host in (entry.host for entry in pool.voters if entry != me):
+        is_due = change is not Change.UNCHANGED or issuer.is_new or issuer.has_missed(host)
+        if is_due:
+            own.files += layout.to_carry(Parcel(host, Purpose.FOUNDER, conf, issuer.issue(host)))
+        if is_due or layout.parcel_of(host).exists():
+            waiting.append(host)
+    if issuer.is_new:
+        own.files += [issuer.key_file(), layout.record(me.host, identity)]
+    if waiting:
+        force = " --force" * (change is Change.REPLACED)
+        own.steps.insert(0, carry_step(layout, waiting, f"hadelect init{force} --from"))
     return own
 
 
 def carry_step(layout: Layout, hosts: list[str], command: str) -> Step:
-    lines = []
+    lines = [f"cd {layout.parcel_of('').parent}"]
     for host in hosts:
-        path, there = layout.parcel_of(host), f"[{host}]" if ":" in host else host
-        lines.append(f"scp {path} {there}: && ssh {host} '{command} {path.name} && rm {path.name}'")
-    return Step("Carry each file to its machine. It holds that machine's key:", tuple(lines))
+        name, there = layout.parcel_of(host).name, f"[{host}]" if ":" in host else host
+        lines.append(
+            f"scp {name} {there}: && ssh {host} '{command} {name} && rm {name}' && rm {name}"
+        )
+    return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
 
 
-def _authority(layout: Layout, pool: str) -> Authority:
-    key, trusted = content_of(layout.authority_key), content_of(layout.tls.ca)
-    return Authority.of(trusted, key) if key and trusted else Authority.new(pool)
+class Issuer:
+    """An authority that exists is never replaced: the other members would refuse this one."""
+
+    def __init__(self, layout: Layout, pool: str) -> None:
+        self._layout = layout
+        key, trusted = content_of(layout.authority_key), content_of(layout.tls.ca)
+        self.is_new = key is None and trusted is None
+        self._authority = Authority.new(pool) if self.is_new else None
+        if key and trusted:
+            self._authority = Authority.of(trusted, key)
+
+    def has_missed(self, host: str) -> bool:
+        return self._authority is not None and not self._layout.record_of(host).exists()
+
+    def key_file(self) -> File:
+        assert self._authority is not None
+        return File(self._layout.authority_key, self._authority.key_pem, SECRET)
+
+    def issue(self, host: str) -> Identity:
+        """Raises SetupError."""
+        if self._authority is None:
+            raise SetupError(
+                f"the pool has an authority, but not both {self._layout.tls.ca} and"
+                f" {self._layout.authority_key} are here: put them back, or run this where the"
+                f" first init ran. For a new pool, remove {self._layout.tls.ca.parent}"
+            )
+        return self._authority.issue([host])
 
 
 def _kept_identity(layout: Layout, host: str) -> Identity | None:
-    """That of an earlier run, if our authority has issued it."""
+    """That of an earlier run."""
     paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
     identity = Identity(*(content_of(path) or b"" for path in paths))
-    return identity if layout.authority_key.exists() and identity.is_whole_for(host) else None
+    return identity if identity.is_whole_for(host) else None
 
 
 def own_entry_among(entries: tuple[Address, ...]) -> Address:
@@ -100,9 +136,19 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     if parcel.purpose is Purpose.NEWCOMER:
         add = f"hadelect member add {me.name}{' --witness' * (me in pool.witnesses)}"
         steps.append(Step("On a member of the pool:", (add,)))
-    if me in pool.members:
+    if _runs(settings):
+        restart = "systemctl try-restart hadelect-replication hadelect-had"
+        text = "This member runs. After a change, on one machine at a time, the leader last:"
+        steps = [Step(text, (restart,))]
+    elif me in pool.members:
         steps.append(Step("Once, on any member, prove the pool:", ("hadelect drill",)))
     return Installation(files, steps, me)
+
+
+def _runs(settings: Settings) -> bool:
+    with socket.socket(socket.AF_UNIX) as link:
+        link.settimeout(1)
+        return link.connect_ex(str(settings.path("HAD_CONTROL_SOCKET"))[:LONGEST_SOCKET_PATH]) == 0
 
 
 def _require_own_disk(pool: Pool) -> None:
@@ -115,8 +161,14 @@ def _require_own_disk(pool: Pool) -> None:
             )
 
 
+def _mounts(pool: Pool) -> list[Step]:
+    local = [path for path in pool.state if file_system_of(path) in LOCAL_FILE_SYSTEMS]
+    text = "is shared, but here it is on a local disk. Mount it, unless this machine exports it."
+    return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
+
+
 def _steps(pool: Pool, scheduler: Scheduler, me: Address, *, is_new: bool) -> list[Step]:
-    steps = [*scheduler.preparations(pool), *scheduler.stops(pool)]
+    steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
     units = "hadelect-replication hadelect-had" if pool.replicates else "hadelect-had"
     if not is_new:
         return [*steps, Step("Start this member:", (f"{START} {units}",))]

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from hadelect.config import parser, values
 from hadelect.config.errors import ConfigError, Refused
-from hadelect.config.own_entry import this_host
+from hadelect.config.own_entry import resolve_within_limit, this_host
 from hadelect.config.scheduler_state import (
     DEFAULT_STATE,
     PACKAGED_CONFS,
@@ -39,7 +39,7 @@ class Scheduler:
         self._arguments = arguments
         self.members: list[str] = []  # HOST or HOST:PORT, if its configuration names several.
         self.state: tuple[Path, ...] = ()
-        self.shared_because = ""  # Why its configuration proves that the state is shared.
+        self.shared_because = ""  # Why its configuration suggests that the state is shared.
 
     def lines(self, guard: str) -> str:
         """`guard`: a command that must succeed before each start, or ""."""
@@ -181,7 +181,7 @@ SLURMCTLD_CHECK_INTERVAL = {patience}
 SLURMCTLD_CHECK_TIMEOUT  = {patience}
 
 # These complete a save that a crash has interrupted, and keep sbatch from failing during a stop.
-HAD_PRE_START = $(LIBEXEC)/finish-save $(STATE_FILE) {guard}
+HAD_PRE_START = $(LIBEXEC)/finish-save {self.state[0]} {guard}
 HAD_PRE_STOP  = $(LIBEXEC)/refuse-connections $(HAD_SERVICE_ADDRESS)
 HAD_POST_STOP = $(HAD_PRE_STOP)
 """
@@ -197,17 +197,23 @@ HAD_POST_STOP = $(HAD_PRE_STOP)
         steps = [Step("On every member, stop slurmctld; jobs run on:", _unit_is_off("slurmctld"))]
         names = ",".join(_short(entry.host) for entry in pool.members)
         lines = []
-        if pool.address and [line.partition("(")[0] for line in self._hosts] != [names]:
+        if pool.address and not self._has_host_line(names, str(pool.address.interface.ip)):
             lines.append(f"SlurmctldHost={names}({pool.address.interface.ip})")
         if self._timeout < self.MESSAGE_TIMEOUT:
             lines.append(f"MessageTimeout={self.MESSAGE_TIMEOUT}")
         if lines:
             text = (
-                f"On every machine of the cluster, put this into {self._conf}, in place of all"
-                " lines with the same key (names as in `hostname -s`). Then restart slurmd:"
+                f"On every machine of the cluster, put this into {self._conf}, then restart slurmd."
+                " No other line may name a controller; hosts are as in `hostname -s`:"
             )
             steps.append(Step(text, tuple(lines)))
         return steps
+
+    def _has_host_line(self, names: str, ip: str) -> bool:
+        listed, _, address = " ".join(self._hosts).removesuffix(")").partition("(")
+        return listed == names and (
+            address == ip or ip in resolve_within_limit([address]).get(address, ())
+        )
 
 
 class Torque(Scheduler):

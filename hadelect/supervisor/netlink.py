@@ -1,7 +1,7 @@
 """The network devices and addresses of this machine, through rtnetlink(7). Errors are OSError.
 
-An address that we add always has a lifetime, so the kernel removes it unless somebody renews it.
-One without a lifetime is the administrator's: `remove` leaves it alone.
+An address that we add has a short lifetime, so the kernel removes it unless somebody renews it.
+One with a longer lifetime or none is the machine's own: `remove` leaves it alone.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+LONGEST_SECONDS = 30  # Of our lifetimes. A DHCP client renews its own much earlier.
+
 _ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22
 _REQUEST, _ACK, _DUMP, _CREATE_OR_REPLACE = 0x1, 0x4, 0x300, 0x500
 _IFLA_ADDRESS, _IFLA_BROADCAST, _IFLA_NAME = 1, 2, 3
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 6, 8
-_NO_DAD, _PERMANENT, _NO_PREFIX_ROUTE = 0x2, 0x80, 0x200
+_NO_DAD, _NO_PREFIX_ROUTE = 0x2, 0x200
 _UP_WITH_CARRIER = 0x10001
 _HEADER, _LINK, _ADDRESS = struct.Struct("IHHII"), struct.Struct("BxHiII"), struct.Struct("BBBBI")
 
@@ -41,15 +43,18 @@ class Device:
 class Assigned:
     """An address on a device."""
 
-    __slots__ = ("device", "ip", "is_permanent", "prefix")
+    __slots__ = ("device", "ip", "is_fixed", "prefix")
 
     def __init__(self, message: bytes) -> None:
-        _, prefix, flags, _, device = _ADDRESS.unpack_from(message)
+        _, prefix, _, _, device = _ADDRESS.unpack_from(message)
         found = _attributes(message[_ADDRESS.size :])
         self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # 4 or 16 bytes.
         self.prefix: int = prefix
         self.device: int = device
-        self.is_permanent = bool(flags & _PERMANENT)
+        lifetimes = found.get(
+            _IFA_CACHEINFO, b"\xff" * 8
+        )  # Preferred and valid; all ones: for ever.
+        self.is_fixed: bool = struct.unpack_from("II", lifetimes)[1] > LONGEST_SECONDS
 
 
 def devices() -> list[Device]:
@@ -60,28 +65,26 @@ def addresses() -> list[Assigned]:
     return [Assigned(message) for message in _ask(_GET_ADDRESS, _DUMP, bytes(_ADDRESS.size))]
 
 
-def add(ip: bytes, prefix: int, device: int, seconds: int, *, has_route: bool) -> None:
-    """Add the address for so long, or renew it. `has_route`: its subnet has one already.
+def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
+    """Add the address for so long, or renew it.
 
     An IPv6 address is never preferred, or the members' own connections would come from it.
     """
     is_v6 = len(ip) == 16
     lifetimes = struct.pack("IIII", 0 if is_v6 else seconds, seconds, 0, 0)
-    flags = struct.pack("I", _NO_DAD * is_v6 | _NO_PREFIX_ROUTE * has_route)
+    flags = struct.pack("I", _NO_DAD * is_v6 | _NO_PREFIX_ROUTE * (prefix == 8 * len(ip)))
     more = _attribute(_IFA_CACHEINFO, lifetimes) + _attribute(_IFA_FLAGS, flags)
     _ask(_NEW_ADDRESS, _ACK | _CREATE_OR_REPLACE, _named(ip, prefix, device) + more)
 
 
-def remove(ip: bytes) -> bool:
-    """Remove it from every device where it has a lifetime. Returns whether it was there."""
-    ours = [one for one in addresses() if one.ip == ip and not one.is_permanent]
-    for one in ours:
+def remove(ip: bytes) -> None:
+    """Remove it from every device where it is not fixed."""
+    for one in [one for one in addresses() if one.ip == ip and not one.is_fixed]:
         try:
             _ask(_DELETE_ADDRESS, _ACK, _named(ip, one.prefix, one.device))
         except OSError as error:
             if error.errno != errno.EADDRNOTAVAIL:  # Its lifetime has just ended.
                 raise
-    return bool(ours)
 
 
 def _named(ip: bytes, prefix: int, device: int) -> bytes:

@@ -22,8 +22,13 @@ def ip(host: Host, *words: str) -> str:
     return lan.run("ip", "-n", host.namespace, *words)
 
 
+def shown(address: str) -> str:
+    """How it begins in `ip address`."""
+    return address.partition("/")[0] + "/"
+
+
 def has(host: Host, address: str = V4) -> bool:
-    return address in ip(host, "address", "show")
+    return shown(address) in ip(host, "address", "show")
 
 
 def owners(lab: Lab, address: str = V4) -> list[Host]:
@@ -63,7 +68,7 @@ def learns_of(client: Host, address: str, leader: Host) -> None:
 def test_it_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str) -> None:
     """It is there at HAD_PRE_START and gone at HAD_POST_STOP, and the neighbours learn of it."""
     plain, seen, hook = address.split(maxsplit=1)[0], tmp_path / "seen", tmp_path / "hook"
-    hook.write_text(f"echo $HADELECT_HOOK $(ip address show | grep -cF {plain}) >> {seen}")
+    hook.write_text(f"echo $HADELECT_HOOK $(ip address show | grep -cF {shown(plain)}) >> {seen}")
     hooks = dict.fromkeys(("HAD_PRE_START", "HAD_PRE_STOP", "HAD_POST_STOP"), f"/bin/sh {hook}")
     lab = started(build, address=address, **hooks)
     first, (client,) = lab.calm(), lab.servers
@@ -98,7 +103,7 @@ def test_it_is_gone_before_the_next_scheduler_starts(
     lab = started(build, mode, address, HAD_PRE_START=f"/bin/sh {hook}")
     leader, before = lab.settled(), lab.ran()
     looks = "; ".join(f"ip -n {host.namespace} address show" for host in lab.hosts)
-    hook.write_text(f"({looks}) | grep -cF {address} >> {counted}")
+    hook.write_text(f"({looks}) | grep -cF {shown(address)} >> {counted}")
     everything = (Part.SUPERVISOR, Part.DAEMON, Part.INIT, Part.CONTROLLEE)
     faults = {
         "frozen": lambda: leader.signal(signal.SIGSTOP, *everything),
@@ -120,8 +125,8 @@ def test_it_stays_while_the_pool_is_held(build: Build, hold: str) -> None:
     typed(leader, hold, *WHY)
     leader.kill(Part.CONTROLLEE)
     lab.net.cut(leader.number)
-    renewals = leader.log.read_text().count(V4) + 10 * int(lab.lease)
-    until(lambda: leader.log.read_text().count(V4) > renewals, STARTS, leader.tail)
+    renewals = leader.log.read_text().count(shown(V4)) + 10 * int(lab.lease)
+    until(lambda: leader.log.read_text().count(shown(V4)) > renewals, STARTS, leader.tail)
     monitor.terminate()
     assert "Deleted" not in leader.log.read_text()
     assert owners(lab) == [leader]
@@ -152,11 +157,34 @@ def test_another_machine_answers_for_it(build: Build, address: str) -> None:
     until(lambda: not (leader.status() or {})["warnings"], STARTS, leader.tail)
 
 
-def test_a_fixed_address_is_never_removed(build: Build) -> None:
+def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build) -> None:
+    """Ours comes back first. With a wrong prefix it is still the source of nothing."""
+    lab = started(build, address="10.77.0.100/25")
+    leader = lab.calm()
+    ip(leader, "address", "flush", "dev", "eth0")
+    until(lambda: has(leader), STARTS, leader.tail)
+    ip(leader, "address", "add", f"{leader.address}/24", "dev", "eth0")
+    assert f"src {leader.address} " in ip(leader, "route", "get", lab.servers[0].address)
+    until(lambda: not leader.cli("handover").returncode, STARTS, leader.tail)
+    assert has(leader, leader.address)
+    assert not has(leader)
+
+
+def test_a_member_without_ipv6_makes_way(build: Build) -> None:
+    more = (("HAD_SERVICE_ADDRESS", f"{V6} dev eth0"), ("HAD_USE_PRIMARY", "true"))
+    lab = build(Pool("majority", preset="", more=more))
+    lan.run(*lab[0].inside(), "sysctl", "net.ipv6.conf.eth0.disable_ipv6=1")
+    lab.start()
+    says(lab[1], f"{lab[0].name} is not ready yet", "HAD_SERVICE_ADDRESS")
+    until(lambda: owners(lab, V6) == [lab.settled()], STARTS, lab.story)
+
+
+@pytest.mark.parametrize("lifetime", ["forever", "3600"], ids=["static", "by DHCP"])
+def test_a_fixed_address_is_never_removed(build: Build, lifetime: str) -> None:
     """That member is not ready, so another one leads."""
     lab = build(Pool("majority", preset="", more=(("HAD_SERVICE_ADDRESS", V4),)))
     first, second, _ = lab.hosts
-    ip(first, "address", "add", V4, "dev", "eth0")
+    ip(first, "address", "add", V4, "dev", "eth0", "valid_lft", lifetime, "preferred_lft", lifetime)
     assert "fixed address" in typed(first, "check", "config", code=1)
     lab.start()
     says(second, f"{first.name} is not ready yet", "fixed address")

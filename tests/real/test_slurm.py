@@ -281,7 +281,9 @@ def test_back_to_a_shared_state_save_location(cluster: Cluster) -> None:
 def test_keeping_a_shared_state_save_location(cluster: Cluster) -> None:
     """By nothing but the steps that `hadelect init` prints."""
     before, heads, login = cluster.queue(), cluster.heads, cluster.login
-    printed = manual.init(heads[0], {"cm2": heads[1], "login": login}, f"{INIT} --force")
+    printed = manual.init(
+        heads[0], {"cm2": heads[1], "login": login}, f"{INIT} --state-is shared --force"
+    )
     steps = printed[heads[0]]
     on_all(heads, among(steps, "systemctl disable"))
     lines = [among(steps, key) for key in ("SlurmctldHost=", "MessageTimeout=")]

@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import socket
 import stat
 from pathlib import Path
 
@@ -92,6 +93,33 @@ def test_only_force_replaces(machine: Machine):
     assert read_parcel(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
 
 
+def test_the_authority_is_never_replaced(machine: Machine):
+    """Its key was put into a safe, or this is not the first machine."""
+    machine.init(*PROGRAM, *MEMBERS)
+    (machine.etc / "tls/ca-key.pem").unlink()
+    before = machine.files()
+    assert not machine.report(*PROGRAM, *MEMBERS)["changed"]
+    assert "put them back" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
+    assert machine.files() == before
+
+
+def test_beside_a_running_member_no_first_start_is_advised(machine: Machine, tmp_path: Path):
+    options = (
+        *PROGRAM,
+        *MEMBERS,
+        "--state",
+        "/tmp/jobs",
+        "--set",
+        f"HAD_CONTROL_SOCKET={tmp_path}/s",
+    )
+    with socket.socket(socket.AF_UNIX) as member:
+        member.bind(f"{tmp_path}/s")
+        member.listen()
+        printed = machine.init(*options).stdout
+    assert "try-restart" in printed
+    assert "adopt" not in printed
+
+
 @pytest.mark.parametrize("is_first", [True, False])
 @pytest.mark.parametrize("failing", ["fsync", "replace"])
 def test_an_error_leaves_nothing_half_written(machine: Machine, monkeypatch, failing, is_first):
@@ -134,6 +162,7 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
         (("--address", "10.77.0.0/24"), "no address of a machine"),
         (("--state", "jobs"), "full path"),
         (("--set", "HAD_LEASE_DURATION=soon"), "must be seconds"),
+        (("--set", "had_arbitration = none"), "init chooses this"),
         (("--set", "A=1\nHAD_ARBITRATION=none"), "cannot be printed"),
     ],
 )

@@ -23,7 +23,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (home / "server_name").write_text("127.0.0.1,10.77.0.2\n")
     (home / "slurm.conf").write_text("ClusterName=c\nInclude more.conf\nMessageTimeout=30\n")
     (home / "more.conf").write_text(
-        f"SlurmctldHost=127.0.0.1,10.77.0.2(head)\nStateSaveLocation={home}/server_priv\n"
+        f"SlurmctldHost=127.0.0.1,10.77.0.2(10.0.0.100)\nStateSaveLocation={home}/server_priv\n"
     )
     (home / "condor_config").write_text(
         f"SBIN = {home}\nSPOOL = {home}\nHAD_LIST = 127.0.0.1:51450, 10.77.0.2:51450\n"
@@ -66,10 +66,12 @@ def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler,
     assert {path: path.read_bytes() for path in theirs} == theirs
 
 
-def test_slurms_own_backup_proves_a_shared_state(machine: Machine, home: Path):
+def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path):
     with (home / "more.conf").open("w") as file:
         file.write(f"SlurmctldHost=127.0.0.1\nSlurmctldHost=10.77.0.2\nStateSaveLocation={home}\n")
-    report = machine.report("--scheduler", "slurm", *ADDRESS)
+    assert "backup controller" in machine.init("--scheduler", "slurm", *ADDRESS, code=1).stderr
+    report = machine.report("--scheduler", "slurm", *ADDRESS, "--state-is", "shared")
+    assert "Mount it, unless" in report["steps"][1]["text"]
     config = load(machine.conf)
     assert (config.replication, config.lock_file) == (None, home / "hadelect.lock")
     assert "SlurmctldHost=127.0.0.1,10.77.0.2(10.0.0.100)" in commands(report)
@@ -81,6 +83,12 @@ def test_slurms_probe_waits_longer_than_its_commands(machine: Machine, home: Pat
     (home / "slurm.conf").write_text("Include more.conf\nmessagetimeout=100\n")
     machine.init("--scheduler", "slurm", *ADDRESS)
     assert dict(load(machine.conf).errands)["CHECK"].timeout == 110
+
+
+@pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
+def test_slurm_conf_must_name_the_address(machine: Machine, address, is_advised):
+    report = machine.report("--scheduler", "slurm", "--address", f"{address}/24")
+    assert any(one.startswith("SlurmctldHost") for one in commands(report)) == is_advised
 
 
 def test_slurm_needs_an_address(machine: Machine):

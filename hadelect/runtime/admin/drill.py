@@ -32,6 +32,7 @@ class DrillDeps:
     config: Callable[[], Config]
     proofs: Proofs
     unready: Callable[[str], None]
+    address_trouble: Callable[[], str]  # Why the leader lacks HAD_SERVICE_ADDRESS.
     hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
 
 
@@ -123,10 +124,12 @@ class Drill(Observer):
         name = rules.identity.controllee
         if state.leading is None or state.leaving:
             left = state.leaving.because if state.leaving else "it leads no more"
-            return unfit_because(rules, state) or left
+            return state.fitness.controllee or unfit_because(rules, state) or left
         if self._ended:
             return f"{name} ended: {self._ended}"
-        return state.check.because if state.check.failures else ""
+        check = state.check  # A probe may tell nothing while the scheduler loads its state.
+        counts = check.failures or check.passed or state.now >= check.grace_until
+        return (check.because if counts else "") or self._deps.address_trouble()
 
     async def _wait_for(self, is_done: Callable[[State], bool], seconds: float) -> CommandReply:
         state = await self._watch(is_done, seconds)

@@ -94,6 +94,7 @@ def test_the_json_of_the_interface() -> None:
         "version": "0.2.0",
         "config_digest": "0ther",
         "witness": False,
+        "proved_at": None,
         "controllee": {
             "name": "NEGOTIATOR",
             "state": "running",
