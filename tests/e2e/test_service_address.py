@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
-from tests.e2e.host import Host, Part
+from tests.e2e.host import ROOT, Host, Part
 from tests.e2e.lab import STARTS, Lab, Pool, until
 from tests.e2e.share import Share
 
@@ -89,12 +89,12 @@ def test_it_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str)
         ("majority", V4, "frozen"),
         ("majority", V6, "frozen"),
         ("majority", V4, "killed"),
-        ("majority", V4, "daemon killed"),
+        pytest.param("majority", V4, "daemon killed", id="daemon killed"),
         ("majority", V4, "cut"),
         ("lock", V4, "frozen"),
     ],
 )
-def test_it_is_gone_before_the_next_scheduler_starts(
+def test_it_is_gone_before_the_next_one_starts(
     build: Build, tmp_path: Path, mode: str, address: str, fault: str
 ) -> None:
     """The next leader's hook counts the hosts that have it."""
@@ -205,3 +205,15 @@ def test_a_leader_that_loses_the_device_makes_way(build: Build) -> None:
     says(successor, f"{leader.name} is not ready yet", "users is down")
     assert owners(lab, "10.78.0.100/24") == [successor]
     lab.never_two()
+
+
+def test_the_hook_script_goes_on_working(build: Build) -> None:
+    hook = f"{ROOT}/deploy/slurm/service-address {V4} eth0"
+    names = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
+    lab = build(Pool("majority", servers=1, more=tuple(dict.fromkeys(names, hook).items())))
+    lab.start()
+    first, (client,) = lab.calm(), lab.servers
+    send_one_packet(client, V4)
+    typed(first, "handover", *WHY)
+    assert owners(lab) == [lab.settled()] != [first]
+    learns_of(client, V4, lab.settled())

@@ -11,8 +11,10 @@ from hadelect.replication import catalog, json_files, provenance_file, saved_cop
 from hadelect.replication import wire as replication_wire
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
+from hadelect.runtime.admin import proofs
 from hadelect.runtime.net import wire
 from hadelect.runtime.telemetry import history
+from hadelect.setup import parcel
 from hadelect.supervisor import death_notice, previous_run, state_lock
 
 HERE = Path(__file__).parent
@@ -32,6 +34,8 @@ FORMATS = [
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
     ("`history`", history.FORMAT, "history"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
+    ("`drill.json`", proofs.FORMAT, "drill.json"),
+    ("`/etc/hadelect/carry/*.json`", parcel.FORMAT, "carry"),
     ("`flight/`", record.FORMAT, "flight"),
     ("election", wire.PROTOCOL, "election-stream"),
     ("datagrams", death_notice.VERSION, "datagram"),

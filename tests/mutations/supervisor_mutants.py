@@ -13,6 +13,16 @@ KEEPER = (
         test("supervisor/test_stuck.py::test_daemon_killed"),
     ),
     Mutant(
+        "the service address outlives its daemon",
+        "supervisor/controllee_manager.py",
+        "if spec and spec.address:",
+        "if spec and not spec:",
+        "the next leader starts at once, and two machines have the address",
+        test(
+            "e2e/test_service_address.py::test_it_is_gone_before_the_next_one_starts[daemon killed]"
+        ),
+    ),
+    Mutant(
         "the tree outlives its daemon",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",

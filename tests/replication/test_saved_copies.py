@@ -77,6 +77,17 @@ def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
     assert same(source, target)
 
 
+def test_the_copies_of_three_drills_are_kept(source: Member) -> None:
+    """Each is the version, not what the scheduler has written since."""
+    for number in range(4):
+        write(source, b"%d" % number)
+        wanted = files_of(source)
+        source.queue.write_bytes(b"later")
+        copy = source.store.save_for_drill("a drill")
+        assert saved_files(source, copy.name) == wanted
+    assert concerns(source) == dict.fromkeys(("drill-1.2", "drill-1.3", "drill-1.4"), "kept")
+
+
 @pytest.mark.parametrize("accident", ["deleted", "overwritten"])
 def test_a_version_is_saved_without_the_live_files(
     source: Member, target: Member, accident: str

@@ -1,0 +1,35 @@
+"""The files of `hadelect init` and `hadelect drill`."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from hadelect.runtime.admin.proofs import Proofs
+from hadelect.setup.certificates import Authority
+from hadelect.setup.parcel import Purpose, read_parcel
+
+HERE = Path(__file__).parent
+
+
+def test_the_times_of_a_drill(tmp_path: Path) -> None:
+    shutil.copy(HERE / "drill.json-1", tmp_path / "drill.json")
+    assert Proofs(tmp_path).times == {"cm2:51450": 1798287852, "cm1:51450": 1798287858}
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "proved_at": {"cm1:51450": "x"}}'])
+def test_damaged_times_count_as_never(tmp_path: Path, text: str) -> None:
+    (tmp_path / "drill.json").write_text(text)
+    assert Proofs(tmp_path).times == {}
+
+
+def test_a_file_to_carry(tmp_path: Path) -> None:
+    """The sample has no key: it gets a new one."""
+    identity = Authority.new("pool").issue(["cm2"])
+    body = json.loads((HERE / "carry-1.json").read_text())
+    body |= {name: getattr(identity, name).decode() for name in ("cert", "key", "ca")}
+    (tmp_path / "cm2.json").write_text(json.dumps(body))
+    parcel = read_parcel(tmp_path / "cm2.json")
+    assert (parcel.host, parcel.purpose, parcel.identity) == ("cm2", Purpose.FOUNDER, identity)
+    assert json.loads(parcel.packed()) == body
