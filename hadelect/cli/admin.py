@@ -155,6 +155,7 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
 
 
 @click.command()
+@click.argument("member", default="")
 @click.option("--to", metavar="MEMBER", default="", help="Whom to.  [default: the next fit one]")
 @dry_run_option
 @wait_option(30.0)
@@ -167,13 +168,15 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
-    source: ConfigSource, to: str, dry_run: bool, wait: float, reason: str, force: bool
+    source: ConfigSource, member: str, to: str, dry_run: bool, wait: float, reason: str, force: bool
 ) -> CommandReply:
     """Move the leadership and its controllee to another member, without overlap."""
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
+    if member and to:
+        raise click.UsageError("name the member once")
     pool = pool_to_change(source)
-    to = await entry_of(pool, to)
+    to = await entry_of(pool, to or member)
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
     return await move(pool, request)
 

@@ -38,6 +38,7 @@ SAVE_SECONDS = 600.0
 RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
 SETTLE_SECONDS = 10.0  # After a move, the members may need so long to allow the next one.
+START_SECONDS = 60.0  # Until all members of a new pool are ready.
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
 
 
@@ -98,6 +99,8 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     Exit code: 0 all passed, 1 passed with a warning, 2 a member failed, 3 it could not begin.
     """
     try:
+        if not yes and (sys.stdin is None or not sys.stdin.isatty()):
+            raise CannotBegin("without a terminal, add --yes")
         pool = pool_to_change(source)
         view = asyncio.run(_healthy(pool))
         if not yes:
@@ -118,11 +121,15 @@ async def _status(pool: PoolView) -> StatusReply:
 
 async def _healthy(pool: PoolView) -> StatusReply:
     """It waits a moment: the pool may just have been started. Raises CannotBegin, Failure."""
-    until = boottime() + SETTLE_SECONDS
+    began, is_told = boottime(), False
     while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
-        if boottime() > until:
-            faults = "; ".join(health.faults or (health.line,))
+        faults = "; ".join(health.faults or (health.line,))
+        is_starting = any(row.mute or row.unready_because for row in view.members)
+        if boottime() - began > (START_SECONDS if is_starting else SETTLE_SECONDS):
             raise CannotBegin(f"a drill needs a healthy pool: {faults}")
+        if not is_told:
+            _progress(f"waits for a healthy pool: {faults}")
+            is_told = True
         await asyncio.sleep(RETRY_SECONDS)
     if len(_turns(view)) < 2:
         raise CannotBegin("the pool has only one member that may lead")
@@ -136,8 +143,6 @@ def _turns(view: StatusReply) -> list[str]:
 
 def _confirm(view: StatusReply) -> None:
     """Raises CannotBegin."""
-    if sys.stdin is None or not sys.stdin.isatty():
-        raise CannotBegin("without a terminal, add --yes")
     name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
     print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
     print_line(
@@ -155,6 +160,7 @@ class Drill:
         self._voters = [row.member for row in view.members]
         self._trials = [Trial(name) for name in _turns(view)]
         self._proved: dict[str, int] = {}
+        self._failed: dict[str, int] = {}
         self._report = Report("ok", "", members=self._trials)
 
     async def run(self) -> Report:
@@ -181,6 +187,7 @@ class Drill:
             home=self._home,
             seconds=seconds,
             proved=self._proved,
+            failed=self._failed,
         )
         return await self._send(request, seconds + ANSWER_SECONDS)
 
@@ -234,14 +241,15 @@ class Drill:
         _progress(self._report.saved)
 
     async def _take_turns(self) -> None:
-        working = self._home
+        leader = self._home
         for trial in self._trials:
-            await self._try(trial, working)
+            await self._try(trial, leader)
             if trial.verdict == FAILED:
                 _progress(f"{trial.member}: failed")
-                await self._return(working if trial.member == self._home else self._home)
+                is_home = trial.member == self._home  # Then all others have passed.
+                await self._return(self._trials[0].member if is_home else self._home)
                 return
-            working = trial.member
+            leader = trial.member
 
     async def _try(self, trial: Trial, leader: str) -> None:
         name = trial.member
@@ -264,7 +272,10 @@ class Drill:
             trial.verdict, self._proved[name] = PASSED, int(time.time())
             return
         trial.verdict, trial.because = FAILED, reply.text
-        trial.remedy = f"repair it, then `hadelect retry {name}`"
+        self._failed[name] = int(time.time())
+        trial.remedy = (
+            f"see the scheduler's log there, repair it, `hadelect retry {name}`, drill again"
+        )
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
         """Also returns when the attempt began that counted."""

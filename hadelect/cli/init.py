@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NoReturn
@@ -23,7 +24,7 @@ from hadelect.setup.installation import Installation, first_machine, other_machi
 from hadelect.setup.layout import Layout
 from hadelect.setup.parcel import read_parcel
 from hadelect.setup.pool import Step, entry_of, settings_in
-from hadelect.setup.schedulers import KNOWN, Scheduler, scheduler_named
+from hadelect.setup.schedulers import KNOWN, scheduler_named
 
 UNITS = "etc/systemd/system"
 
@@ -100,6 +101,8 @@ def init(
     if plan.member and not dry_run:
         report.check = report_for(ConfigSource(str(layout.conf)))
     _print(report, form)
+    if top != Path("/"):
+        print_line(f"hadelect: this was a trial in {top}: do not do these steps", err=True)
     is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
     sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
 
@@ -109,6 +112,7 @@ def _conf(wish: Wish, layout: Layout, report: Report) -> str:
     choice = choose(wish)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
+        f"members: {', '.join(entry.host for entry in wish.members)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
     text = text_of(wish, choice)
@@ -146,36 +150,58 @@ def _wish(asked: dict[str, Any]) -> Wish:
         if not text.isprintable():
             raise SetupError(f"{text!r} has a character that cannot be printed; type it again")
     question = f"The scheduler ({', '.join(KNOWN)}, or a program's path)"
-    scheduler = scheduler_named(asked["scheduler"] or _ask("--scheduler", question))
+    scheduler = scheduler_named(
+        asked["scheduler"] or _ask("--scheduler", question, scheduler_named)
+    )
     is_interview = not asked["scheduler"] or not (asked["members"] or scheduler.members)
     named = asked["members"] or ",".join(scheduler.members)
-    members = _entries(named or _ask("--members", "The head nodes, highest priority first"))
+    members = _entries(
+        named or _ask("--members", "The head nodes, highest priority first", _entries)
+    )
     witness = asked["witness"] or ""
     if is_interview and len(members) == 2 and not (witness or asked["lock_file"]):
-        witness = _ask("--witness", "A third machine that only votes (or none)", optional=True)
+        witness = _ask(
+            "--witness", "A third machine that only votes (or none)", _entries, optional=True
+        )
     witnesses = _entries(witness)
     _require_different(members, witnesses)
     state = asked["state"] or ""
     if is_interview and not (state or scheduler.state):
-        state = _ask("--state", "The scheduler's files, to replicate (or none)", optional=True)
+        state = _ask(
+            "--state", "The scheduler's files, to replicate (or none)", _paths, optional=True
+        )
+    address = asked["address"] or ""
+    if scheduler.needs_address and not address:
+        address = _ask(
+            "--address", "A free address for its clients, such as 10.0.0.100/24", _address
+        )
     return Wish(
         scheduler,
         members,
         witnesses,
-        _address(asked["address"], scheduler),
-        tuple(map(_path, values.entries(state) or map(str, scheduler.state))),
+        _address(address),
+        _paths(state) or tuple(_path(str(path)) for path in scheduler.state),
         asked["state_is"] or "",
         _path(asked["lock_file"]) if asked["lock_file"] else None,
         asked["settings"],
     )
 
 
-def _ask(option: str, question: str, *, optional: bool = False) -> str:
+def _ask(
+    option: str, question: str, check: Callable[[str], object], *, optional: bool = False
+) -> str:
+    """Again, until `check` raises no SetupError."""
     if sys.stdin is None or not sys.stdin.isatty():
         raise click.UsageError(f"{option} is needed")
-    default = "" if optional else None
-    answer: str = click.prompt(question, default=default, show_default=False, err=True)
-    return "" if answer.strip().lower() == "none" else answer.strip()
+    while True:
+        typed: str = click.prompt(question, "" if optional else None, show_default=False, err=True)
+        answer = "" if optional and typed.strip().lower() == "none" else typed.strip()
+        try:
+            check(answer)
+        except SetupError as error:
+            print_line(str(error), err=True)
+        else:
+            return answer
 
 
 def _entries(text: str) -> tuple[Address, ...]:
@@ -190,13 +216,15 @@ def _require_different(members: tuple[Address, ...], witnesses: tuple[Address, .
         raise SetupError(f"{twice[0]} is named twice; name each machine once")
 
 
-def _address(text: str | None, scheduler: Scheduler) -> ServiceAddress | None:
-    if scheduler.needs_address and not text:
-        text = _ask("--address", "A free address at which clients find it, such as 10.0.0.100/24")
+def _address(text: str) -> ServiceAddress | None:
     try:
         return service_address.parse(text) if text else None
     except Refused as refused:
-        raise SetupError(f"--address {text}: {refused}; {refused.remedy}") from refused
+        raise SetupError(f"{text}: {refused}; {refused.remedy}") from refused
+
+
+def _paths(text: str) -> tuple[Path, ...]:
+    return tuple(map(_path, values.entries(text)))
 
 
 def _path(text: str) -> Path:
@@ -224,8 +252,9 @@ def _print(report: Report, form: str) -> None:
         print_line(f"check config: {check.status.upper()}: {check.summary}")
         for line in check.findings():
             print_line(line)
-    print_line("")
-    print_line("Next, in this order:" if changed else "What is not done yet of this is next:")
+    if report.steps:
+        print_line("")
+        print_line("Next, in this order:" if changed else "Next, unless you have done it:")
     print_steps(report.steps)
 
 

@@ -109,7 +109,8 @@ def _cannot_write(error: OSError) -> int:
 
 def _usage_text(error: click.UsageError) -> str:
     where = error.ctx.command_path if error.ctx else "hadelect"
-    return f"hadelect: {error.format_message().rstrip('.')}; see `{where} --help`"
+    text = error.format_message().rstrip(".")
+    return f"hadelect: {text}{' See' if text.endswith('?') else '; see'} `{where} --help`"
 
 
 def _report_bug(error: Exception) -> None:

@@ -270,7 +270,7 @@ class RestartRequest(_message.Message):
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ...) -> None: ...
 
 class DrillRequest(_message.Message):
-    __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator")
+    __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator", "failed")
     class Step(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         UNSPECIFIED: _ClassVar[DrillRequest.Step]
@@ -294,6 +294,13 @@ class DrillRequest(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class FailedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -301,6 +308,7 @@ class DrillRequest(_message.Message):
     HOME_FIELD_NUMBER: _ClassVar[int]
     PROVED_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
     id: str
     member: str
     step: DrillRequest.Step
@@ -308,7 +316,8 @@ class DrillRequest(_message.Message):
     home: str
     proved: _containers.ScalarMap[str, int]
     operator: str
-    def __init__(self, id: _Optional[str] = ..., member: _Optional[str] = ..., step: _Optional[_Union[DrillRequest.Step, str]] = ..., seconds: _Optional[float] = ..., home: _Optional[str] = ..., proved: _Optional[_Mapping[str, int]] = ..., operator: _Optional[str] = ...) -> None: ...
+    failed: _containers.ScalarMap[str, int]
+    def __init__(self, id: _Optional[str] = ..., member: _Optional[str] = ..., step: _Optional[_Union[DrillRequest.Step, str]] = ..., seconds: _Optional[float] = ..., home: _Optional[str] = ..., proved: _Optional[_Mapping[str, int]] = ..., operator: _Optional[str] = ..., failed: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ReloadRequest(_message.Message):
     __slots__ = ("operator",)

@@ -403,6 +403,7 @@ class Member:
             *filter(None, own + files),
             *filter(None, self._address.warnings if self._address else ()),
             *self._for_next_start(),
+            *self._prepared.proofs.warnings(self.rules.identity.members),
             *outdated_program(self.rules, self.driver.state.controllee),
         ]
         if self._supervisor is not None and self._supervisor.fence_kind == "subreaper":
@@ -419,7 +420,7 @@ class Member:
         if address := self.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:
-            row.proved_at = self._prepared.proofs.times.get(row.member, 0)
+            row.proved_at = self._prepared.proofs.passed.get(row.member, 0)
         return reply
 
     def _still_true(self, warnings: tuple[str, ...]) -> list[str]:
@@ -576,7 +577,7 @@ class Member:
             self.metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
         self.metrics.proved.clear()
         for name in self.rules.identity.members:
-            self.metrics.proved.labels(name).set(self._prepared.proofs.times.get(name, 0))
+            self.metrics.proved.labels(name).set(self._prepared.proofs.passed.get(name, 0))
         dropped = self.metrics.lines_dropped
         dropped.labels("log").set(self.log.dropped)
         dropped.labels("history").set(self._prepared.history.dropped)

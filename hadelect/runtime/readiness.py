@@ -21,7 +21,7 @@ from hadelect.core.state import State
 from hadelect.runtime import collectors
 from hadelect.runtime.threads import in_a_daemon_thread
 
-UNKNOWN = "not asked yet"
+UNKNOWN = "its first check is under way"
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0  # Until the next question.
 LEADER_SECONDS = 3.0
 NEGOTIATOR = "condor_negotiator"

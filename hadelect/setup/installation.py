@@ -90,9 +90,9 @@ class Issuer:
         """Raises SetupError."""
         if self._authority is None:
             raise SetupError(
-                f"the pool has an authority, but not both {self._layout.tls.ca} and"
-                f" {self._layout.authority_key} are here: put them back, or run this where the"
-                f" first init ran. For a new pool, remove {self._layout.tls.ca.parent}"
+                "these options differ from this machine's pool, and the key of its authority"
+                f" ({self._layout.authority_key}) is not here: run this where the first init ran,"
+                f" or bring that key. Only for a new pool, remove {self._layout.tls.ca.parent}"
             )
         return self._authority.issue([host])
 
@@ -110,7 +110,9 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
         return own_entry.find(entries, None, own_entry.this_host())
     except Refused as refused:
         hosts = " or ".join(entry.host for entry in entries)
-        raise SetupError(f"run this on {hosts}: {refused}") from refused
+        raise SetupError(
+            f"this machine is not {hosts}; correct the names, or run this there ({refused})"
+        ) from refused
 
 
 def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
@@ -138,10 +140,15 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
         steps.append(Step("On a member of the pool:", (add,)))
     if _runs(settings):
         restart = "systemctl try-restart hadelect-replication hadelect-had"
-        text = "This member runs. After a change, on one machine at a time, the leader last:"
-        steps = [Step(text, (restart,))]
+        text = "This member runs. Restart on one machine at a time, the leader last:"
+        is_changed = any(file.change is not Change.UNCHANGED for file in files)
+        steps = [Step(text, (restart,))] * is_changed
     elif me in pool.members:
-        steps.append(Step("Once, on any member, prove the pool:", ("hadelect drill",)))
+        steps.append(
+            Step(
+                "Once, on any member, prove the pool (in a script, add --yes):", ("hadelect drill",)
+            )
+        )
     return Installation(files, steps, me)
 
 

@@ -118,16 +118,23 @@ NEGOTIATOR_ARGS = -f
         named = map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST")))
         if len(stay := [name for name in dict.fromkeys(named) if name not in self.OURS]) > 2:
             commands.append(f"echo {shlex.quote('DAEMON_LIST = ' + ', '.join(stay))} >> {ours}")
-        steps = [Step("On every member, take the negotiator from condor_master:", tuple(commands))]
+        text = (
+            "Take the negotiator from condor_master. Each member's init prints its own lines; here:"
+        )
+        steps = [Step(text, tuple(commands))]
         hosts = [entry.host for entry in pool.members]
         if not set(map(_short, hosts)) <= set(map(_short, self._collectors)):
-            text = "On every machine of the pool, name all collectors, then run condor_reconfig:"
+            text = (
+                "On every machine of the pool, write this line into a file of /etc/condor/config.d."
+                " Run condor_reconfig on all but the members:"
+            )
             steps.append(Step(text, (f"COLLECTOR_HOST = {', '.join(hosts)}",)))
         return steps
 
     def stops(self, pool: Pool) -> list[Step]:
         text = "On every member, last where the negotiator runs (never condor_restart):"
-        return [Step(text, ("condor_reconfig; while pgrep condor_negotiat; do sleep 1; done",))]
+        stop = "condor_reconfig; while pgrep condor_negotiat >/dev/null; do sleep 1; done"
+        return [Step(text, (stop,))]
 
 
 def _host_of(entry: str) -> str:
@@ -270,9 +277,11 @@ def scheduler_named(text: str) -> Scheduler:
     if known := KNOWN.get(program.lower()):
         return known()
     if not program.startswith("/"):
-        raise SetupError(f"--scheduler {text}: name {', '.join(KNOWN)}, or a program's full path")
+        raise SetupError(
+            f"{text} is no scheduler: name {', '.join(KNOWN)}, or a program's full path"
+        )
     if not (Path(program).is_file() and os.access(program, os.X_OK)):
-        raise SetupError(f"--scheduler {program}: this is no program; correct the path")
+        raise SetupError(f"{program} is no program; correct the path")
     return Scheduler(program, arguments.strip())
 
 

@@ -124,6 +124,7 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     assert f"hadelect retry {lab[1].name}" in report["members"][0]["remedy"]
     assert report["leader"] == lab.alone().member == lab[0].name
     assert not lab[0].metric(PASSED)
+    assert f"{lab[1].name} failed its last drill" in typed(lab[0], "check", "pool", code=1)
     lab.never_two()
 
 
@@ -140,6 +141,10 @@ def test_the_first_leader_cannot_start_it_again(build: Build, tmp_path: Path) ->
     report = drill(lab[0], code=2)
     assert verdicts(report) == ["passed", "passed", "failed"]
     assert report["leader"] == lab.alone().member != lab[0].name
+    program.symlink_to(sys.executable)
+    typed(lab[1], "retry", lab[0].name)
+    drill(lab[1])
+    assert not any((host.status() or {})["warnings"] for host in lab.hosts)
 
 
 def test_what_is_refused_moves_nothing(build: Build) -> None:

@@ -15,13 +15,14 @@ HERE = Path(__file__).parent
 
 def test_the_times_of_a_drill(tmp_path: Path) -> None:
     shutil.copy(HERE / "drill.json-1", tmp_path / "drill.json")
-    assert Proofs(tmp_path).times == {"cm2:51450": 1798287852, "cm1:51450": 1798287858}
+    proofs = Proofs(tmp_path)
+    assert (proofs.passed, proofs.failed) == ({"cm2:51450": 1798287852}, {"cm1:51450": 1798287858})
 
 
-@pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "proved_at": {"cm1:51450": "x"}}'])
+@pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "passed": {"cm1:51450": "x"}}'])
 def test_damaged_times_count_as_never(tmp_path: Path, text: str) -> None:
     (tmp_path / "drill.json").write_text(text)
-    assert Proofs(tmp_path).times == {}
+    assert Proofs(tmp_path).passed == {}
 
 
 def test_a_file_to_carry(tmp_path: Path) -> None:

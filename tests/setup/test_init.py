@@ -99,7 +99,7 @@ def test_the_authority_is_never_replaced(machine: Machine):
     (machine.etc / "tls/ca-key.pem").unlink()
     before = machine.files()
     assert not machine.report(*PROGRAM, *MEMBERS)["changed"]
-    assert "put them back" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
+    assert "bring that key" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
     assert machine.files() == before
 
 
@@ -141,7 +141,7 @@ def test_an_error_leaves_nothing_half_written(machine: Machine, monkeypatch, fai
 
 
 def test_on_a_terminal_it_asks(machine: Machine):
-    machine.init(typed="/bin/sleep 9876\n127.0.0.1, 10.77.0.2\n10.77.0.3\n\n")
+    machine.init(typed="lsf\n/bin/sleep 9876\n127.0.0.1, 10.77.0.2\n10.77.0.3\n\n")
     assert load(machine.conf).arbitration == "majority"
 
 
@@ -155,7 +155,7 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
         (("--scheduler", "lsf"), "htcondor, slurm, torque"),
         (("--scheduler", "/no/such"), "no program"),
         (("--members", "127.0.0.1"), "two head nodes"),
-        (("--members", "10.77.0.1,10.77.0.2"), "run this on 10.77.0.1 or 10.77.0.2"),
+        (("--members", "10.77.0.1,10.77.0.2"), "is not 10.77.0.1 or 10.77.0.2"),
         (("--members", "127.0.0.1,../x"), "is not HOST:PORT"),
         (("--witness", "10.77.0.2"), "named twice"),
         (("--address", "10.77.0.100"), "10.0.0.100/24"),
@@ -214,4 +214,4 @@ def test_a_damaged_one_is_refused(machine: Machine, parcel: Path, change, said):
 def test_that_of_another_machine_is_refused(machine: Machine):
     machine.init(*PROGRAM, *MEMBERS)
     wrong = machine.etc / "carry/10.77.0.2.json"
-    assert "run this on 10.77.0.2" in machine.init("--from", wrong, "--force", code=1).stderr
+    assert "is not 10.77.0.2" in machine.init("--from", wrong, "--force", code=1).stderr

@@ -2,13 +2,13 @@
 
 The command renews a short lease on every member. While that lasts, the primary does not ask for its
 place. If it runs out, the command has died: the member that led at first takes the scheduler back.
-Nothing of this is on disk, except when each member last proved itself.
+Nothing of this is on disk, except the results.
 """
 
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 from hadelect.config.model import Config
 from hadelect.core.events import ControlleeChanged, Event
@@ -76,13 +76,13 @@ class Drill(Observer):
             case DrillRequest.LEAVE:
                 self.close()
                 self._leave()
-                known = {name: at for name, at in request.proved.items() if self._is_member(name)}
-                trouble = await self._deps.proofs.add(known)
+                results = map(self._of_members, (request.proved, request.failed))
+                trouble = await self._deps.proofs.add(*results)
                 return CommandReply(ok=not trouble, text=trouble)
         return CommandReply(ok=False, text="this member does not know that step; upgrade it")
 
-    def _is_member(self, name: str) -> bool:
-        return name in self._driver.rules.identity.members
+    def _of_members(self, times: Mapping[str, int]) -> dict[str, int]:
+        return {name: at for name, at in times.items() if name in self._driver.rules.voters}
 
     # --- The lease ---
 

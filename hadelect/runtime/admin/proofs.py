@@ -1,12 +1,14 @@
-"""When each member last passed `hadelect drill`. Every member keeps the times of all.
+"""When each member last passed `hadelect drill`, or failed it. Every member keeps those of all.
 
 It is only a record for people: a file that cannot be read counts as "never".
 """
 
+import contextlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.threads import in_a_daemon_thread
 
 FILE = "drill.json"  # In HAD_STATE_DIR.
@@ -18,13 +20,25 @@ class Proofs:
     def __init__(self, state_dir: Path) -> None:
         """This reads the file."""
         self._path = state_dir / FILE
-        self.times = _read(self._path)  # By member; seconds since 1970. Any thread may read it.
+        self.passed, self.failed = _read(self._path)  # By member; seconds since 1970.
 
-    async def add(self, times: Mapping[str, int]) -> str:
+    def warnings(self, members: Iterable[str]) -> list[str]:
+        """Any thread may ask."""
+        failed = self.failed
+        return [
+            f"{name} failed its last drill ({stamp_of(failed[name])}): repair it, then"
+            " `hadelect drill`"
+            for name in members
+            if name in failed
+        ]
+
+    async def add(self, passed: Mapping[str, int], failed: Mapping[str, int]) -> str:
         """Returns why they could not be written; "" = they are."""
-        if not times:
+        if not (passed or failed):
             return ""
-        self.times = {**self.times, **_valid(times)}
+        self.passed = self.passed | _valid(passed)
+        earlier = {name: at for name, at in self.failed.items() if name not in passed}
+        self.failed = earlier | _valid(failed)
         try:
             await in_a_daemon_thread("drill", self._write)
         except OSError as error:
@@ -33,16 +47,16 @@ class Proofs:
 
     def _write(self) -> None:
         new = self._path.with_suffix(".new")
-        new.write_text(json.dumps({"format": FORMAT, "proved_at": self.times}))
+        new.write_text(json.dumps({"format": FORMAT, "passed": self.passed, "failed": self.failed}))
         new.replace(self._path)
 
 
-def _read(path: Path) -> dict[str, int]:
-    try:
+def _read(path: Path) -> tuple[dict[str, int], dict[str, int]]:
+    with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
         found = json.loads(path.read_bytes())
-        return _valid(found["proved_at"]) if found["format"] == FORMAT else {}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return {}
+        if found["format"] == FORMAT:
+            return _valid(found["passed"]), _valid(found["failed"])
+    return {}, {}
 
 
 def _valid(times: Mapping[str, int]) -> dict[str, int]:
