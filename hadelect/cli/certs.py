@@ -31,10 +31,11 @@ from hadelect.setup import SetupError
 from hadelect.setup.certificates import DAYS, Authority, certificates_in, is_of_client, names_of
 from hadelect.setup.conf import replication_list
 from hadelect.setup.files import File, content_of, write_all
-from hadelect.setup.installation import carry_step, own_entry_among
+from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
 from hadelect.setup.parcel import Parcel, Purpose, read_parcel
 from hadelect.setup.pool import entry_of
+from hadelect.setup.steps import carry
 
 days_option = click.option(
     "--days", type=click.IntRange(1, 36_500), default=DAYS, show_default=True, help="How long."
@@ -184,7 +185,7 @@ def issue(  # noqa: PLR0913, PLR0917 - One parameter per option.
         else:
             purpose, conf = Purpose.NEWCOMER, _with_newcomer(site, entry, is_witness=witness)
         write_all(site.layout.to_carry(Parcel(entry.host, purpose, conf, identity)))
-        print_steps([carry_step(site.layout, [entry.host], "hadelect init --from")])
+        print_steps([carry(site.layout, [entry.host], "hadelect init --from")])
 
 
 def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
@@ -225,7 +226,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
         own = [*identity_files(site.tls, identity), site.layout.record(me.host, identity)]
         _install(site, [*own, *files])
         hosts = [parcel.host for parcel in parcels]
-        print_steps([carry_step(site.layout, hosts, "hadelect certs install")])
+        print_steps([carry(site.layout, hosts, "hadelect certs install")])
 
 
 def _clients(site: Site) -> list[str]:

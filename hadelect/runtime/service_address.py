@@ -167,10 +167,9 @@ class Holder:
     def _prepared_place(self) -> Place:
         place = place_of(self._address)
         if place.prefix < 32 and self._address.interface.version == 4:
+            settings = Path("/proc/sys/net/ipv4/conf", place.device.name)
             with contextlib.suppress(OSError):  # Addresses that come later shall outlive ours.
-                Path(f"/proc/sys/net/ipv4/conf/{place.device.name}/promote_secondaries").write_text(
-                    "1"
-                )
+                (settings / "promote_secondaries").write_text("1")
         return place
 
     def _extend(self, place: Place) -> None:

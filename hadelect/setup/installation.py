@@ -1,27 +1,20 @@
-"""All files that one machine gets from `hadelect init`, and what is left to do afterwards."""
+"""All files that one machine gets from `hadelect init`."""
 
-import socket
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from hadelect.config import own_entry
-from hadelect.config.checks import LONGEST_SOCKET_PATH
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, TlsSpec
 from hadelect.config.mounts import file_system_of
-from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
-from hadelect.config.values import Settings
-from hadelect.runtime.foreign import find_foreign
-from hadelect.setup import SetupError
+from hadelect.setup import SetupError, steps
 from hadelect.setup.certificates import Authority, Identity
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
 from hadelect.setup.parcel import Parcel, Purpose
 from hadelect.setup.pool import Pool, Step, settings_in
-from hadelect.setup.schedulers import Scheduler, scheduler_in
-
-START = "systemctl enable --now"
+from hadelect.setup.schedulers import scheduler_in
 
 
 @dataclass(slots=True)
@@ -54,18 +47,8 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
     if waiting:
         force = " --force" * (change is Change.REPLACED)
-        own.steps.insert(0, carry_step(layout, waiting, f"hadelect init{force} --from"))
+        own.steps.insert(0, steps.carry(layout, waiting, f"hadelect init{force} --from"))
     return own
-
-
-def carry_step(layout: Layout, hosts: list[str], command: str) -> Step:
-    lines = [f"cd {layout.parcel_of('').parent}"]
-    for host in hosts:
-        name, there = layout.parcel_of(host).name, f"[{host}]" if ":" in host else host
-        lines.append(
-            f"scp {name} {there}: && ssh {host} '{command} {name} && rm {name}' && rm {name}"
-        )
-    return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
 
 
 class Issuer:
@@ -123,39 +106,22 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
     files = [conf, *identity_files(tls, parcel.identity)]
     if parcel.purpose is Purpose.CLIENT:
-        return Installation(files, [Step("Ask the pool:", ("hadelect status",))])
+        return Installation(files, [steps.ASK])
     pool = Pool.of(settings)
     named = tuple(entry for entry in pool.voters if entry.host.lower() == parcel.host.lower())
     me = own_entry_among(named or pool.voters)
     files += unit_files(units)
     if me in pool.witnesses:
-        steps = [Step("Start the witness:", (f"{START} hadelect-had",))]
+        next_steps = steps.of_witness(me, parcel.purpose)
     else:
         _require_own_disk(pool)
         scheduler = scheduler_in(settings)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
-        steps = _steps(pool, scheduler, me, is_new=parcel.purpose is Purpose.FOUNDER)
-    if parcel.purpose is Purpose.NEWCOMER:
-        add = f"hadelect member add {me.name}{' --witness' * (me in pool.witnesses)}"
-        steps.append(Step("On a member of the pool:", (add,)))
-    if _runs(settings):
-        restart = "systemctl try-restart hadelect-replication hadelect-had"
-        text = "This member runs. Restart on one machine at a time, the leader last:"
+        next_steps = steps.of_member(me, parcel.purpose, pool, scheduler)
+    if steps.runs_already(settings):
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
-        steps = [Step(text, (restart,))] * is_changed
-    elif me in pool.members:
-        steps.append(
-            Step(
-                "Once, on any member, prove the pool (in a script, add --yes):", ("hadelect drill",)
-            )
-        )
-    return Installation(files, steps, me)
-
-
-def _runs(settings: Settings) -> bool:
-    with socket.socket(socket.AF_UNIX) as link:
-        link.settimeout(1)
-        return link.connect_ex(str(settings.path("HAD_CONTROL_SOCKET"))[:LONGEST_SOCKET_PATH]) == 0
+        next_steps = [steps.RESTART] if is_changed else []
+    return Installation(files, next_steps, me)
 
 
 def _require_own_disk(pool: Pool) -> None:
@@ -166,26 +132,3 @@ def _require_own_disk(pool: Pool) -> None:
                 f"{path} is on {kind} here, so it must not be replicated; begin again on the first"
                 " machine with --state-is shared --force"
             )
-
-
-def _mounts(pool: Pool) -> list[Step]:
-    local = [path for path in pool.state if file_system_of(path) in LOCAL_FILE_SYSTEMS]
-    text = "is shared, but here it is on a local disk. Mount it, unless this machine exports it."
-    return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
-
-
-def _steps(pool: Pool, scheduler: Scheduler, me: Address, *, is_new: bool) -> list[Step]:
-    steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
-    units = "hadelect-replication hadelect-had" if pool.replicates else "hadelect-had"
-    if not is_new:
-        return [*steps, Step("Start this member:", (f"{START} {units}",))]
-    if pool.replicates:
-        runs_here = find_foreign([scheduler.program], supervisor=0)[1]
-        where = "On the member where the scheduler ran last, if it ever ran,"
-        where = f"On {me.host}, where the scheduler runs now," if runs_here else where
-        adopt = (f"{START} hadelect-replication", "hadelect state adopt --reason migration")
-        steps.append(Step(f"{where} make its files the pool's state once it has stopped:", adopt))
-    steps.append(Step("Only then, on every member:", (f"{START} {units}",)))
-    if pool.witnesses:
-        steps.append(Step("On every witness:", (f"{START} hadelect-had",)))
-    return steps

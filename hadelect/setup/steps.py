@@ -1,0 +1,73 @@
+"""What the administrator does after `hadelect init`, in order."""
+
+import socket
+
+from hadelect.config.checks import LONGEST_SOCKET_PATH
+from hadelect.config.model import Address
+from hadelect.config.mounts import file_system_of
+from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
+from hadelect.config.values import Settings
+from hadelect.runtime.foreign import find_foreign
+from hadelect.setup.layout import Layout
+from hadelect.setup.parcel import Purpose
+from hadelect.setup.pool import Pool, Step
+from hadelect.setup.schedulers import Scheduler
+
+START = "systemctl enable --now"
+ASK = Step("Ask the pool:", ("hadelect status",))
+START_WITNESS = Step("On every witness:", (f"{START} hadelect-had",))
+DRILL = Step("Once, on any member, prove the pool (in a script, add --yes):", ("hadelect drill",))
+RESTART = Step(
+    "This member runs. Restart on one machine at a time, the leader last:",
+    ("systemctl try-restart hadelect-replication hadelect-had",),
+)
+
+
+def carry(layout: Layout, hosts: list[str], command: str) -> Step:
+    lines = [f"cd {layout.parcel_of('').parent}"]
+    for host in hosts:
+        name, there = layout.parcel_of(host).name, f"[{host}]" if ":" in host else host
+        install = f"ssh {host} '{command} {name} && rm {name}'"
+        lines.append(f"scp {name} {there}: && {install} && rm {name}")
+    return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
+
+
+def runs_already(settings: Settings) -> bool:
+    path = str(settings.path("HAD_CONTROL_SOCKET"))[:LONGEST_SOCKET_PATH]
+    with socket.socket(socket.AF_UNIX) as link:
+        link.settimeout(1)
+        return link.connect_ex(path) == 0
+
+
+def of_witness(me: Address, purpose: Purpose) -> list[Step]:
+    return [START_WITNESS, *_joining(purpose, f"{me.name} --witness")]
+
+
+def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Scheduler) -> list[Step]:
+    steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
+    start = (f"{START} {'hadelect-replication ' * pool.replicates}hadelect-had",)
+    if purpose is not Purpose.FOUNDER:
+        return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), DRILL]
+    steps += [_adoption(me, scheduler)] if pool.replicates else []
+    steps += [Step("Only then, on every member:", start)]
+    steps += [START_WITNESS] if pool.witnesses else []
+    return [*steps, DRILL]
+
+
+def _mounts(pool: Pool) -> list[Step]:
+    local = [path for path in pool.state if file_system_of(path) in LOCAL_FILE_SYSTEMS]
+    text = "is shared, but here it is on a local disk. Mount it, unless this machine exports it."
+    return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
+
+
+def _adoption(me: Address, scheduler: Scheduler) -> Step:
+    where = "On the member where the scheduler ran last, if it ever ran,"
+    if find_foreign([scheduler.program], supervisor=0)[1]:
+        where = f"On {me.host}, where the scheduler runs now,"
+    adopt = (f"{START} hadelect-replication", "hadelect state adopt --reason migration")
+    return Step(f"{where} make its files the pool's state once it has stopped:", adopt)
+
+
+def _joining(purpose: Purpose, arguments: str) -> list[Step]:
+    add = Step("On a member of the pool:", (f"hadelect member add {arguments}",))
+    return [add] if purpose is Purpose.NEWCOMER else []
