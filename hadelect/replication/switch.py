@@ -18,6 +18,7 @@ from hadelect.replication.disk import (
     GoneError,
     LockedError,
     StoreError,
+    UnstableError,
 )
 from hadelect.replication.file_tree import Root, Tree, signature
 from hadelect.replication.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
@@ -35,6 +36,7 @@ from hadelect.supervisor import state_lock
 
 
 # For each root, the inode that will be live; None if the version has no such root.
+Inodes = list[int | None]  # Of each root; None: it is not there.
 Plan = list[int | None]
 
 
@@ -69,6 +71,10 @@ def _inode(tree: Tree) -> int | None:
     return found.st_ino if found is not None else None
 
 
+def live_inodes(roots: list[Root]) -> Inodes:
+    return [_inode(root.live) for root in roots]
+
+
 def _is_in_place(root: Root, inode: int | None) -> bool:
     return _inode(root.live) == inode
 
@@ -101,8 +107,15 @@ class Switch:
         self.rows = Rows(catalog)
         self.roots = roots
 
-    def plan(self) -> Plan:
-        """Record that the shadow will become live; within a transaction. Raises GoneError."""
+    def plan(self, replaces: Inodes) -> Plan:
+        """Record that the shadow will become live; within a transaction. Raises GoneError.
+
+        `replaces`: live_inodes() from before the live files were saved. Raises UnstableError if
+        somebody has put another tree in place since.
+        """
+        for root, inode in zip(self.roots, replaces, strict=True):
+            if _inode(root.live) not in {inode, None}:
+                raise UnstableError(f"{root.path} was replaced meanwhile: it stays for now")
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
@@ -189,7 +202,7 @@ class Switch:
 # --- Restore an old version; repair the one that is held ---
 
 
-def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line:
+def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf, replaces: Inodes) -> Line:
     """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
     with parts.catalog.transaction():
         draft = Draft(parts.catalog)
@@ -197,11 +210,11 @@ def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line
         line = line_of(draft.digest())
         draft.set_line(line)
         shadow = _prepare_shadow(parts, draft.number)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
+    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id), replaces)
     return line
 
 
-def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line:
+def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf, replaces: Inodes) -> Line:
     """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):
@@ -218,11 +231,11 @@ def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:
-        _patch_and_switch(parts, shadow, _blocks_in(trees, file))
+        _patch_and_switch(parts, shadow, _blocks_in(trees, file), replaces)
     return line
 
 
-def repair_version(parts: StoreParts, held: VersionRow) -> None:
+def repair_version(parts: StoreParts, held: VersionRow, replaces: Inodes) -> None:
     """Rebuild the held version from the shadow, the packs and the live files.
 
     A newer received version is given up, because it occupies the shadow.
@@ -234,7 +247,7 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
             parts.abandon(number)
     with parts.catalog.transaction():
         shadow = _prepare_shadow(parts, held.id)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id))
+    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id), replaces)
 
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
@@ -245,13 +258,13 @@ def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     return shadow
 
 
-def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
+def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill, replaces: Inodes) -> None:
     shadow.patch(fill)
     switch = Switch(parts.catalog, parts.roots)
     with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))
-        plan = switch.plan()
+        plan = switch.plan(replaces)
     parts.reader.forget()
     switch.carry_out(plan)
 

@@ -74,6 +74,7 @@ from hadelect.replication.switch import (
     Switch,
     exclusive_lock,
     is_locked,
+    live_inodes,
     repair_version,
     restore_files,
     restore_version,
@@ -514,15 +515,16 @@ class Store:
             exclusive_lock(self._options.lock),
             self._saver.piece_of_work(waived=unsaved),
         ):
+            replaces = live_inodes(self._parts.roots)
             self._save(line, save_live, save_held)
             if line == self.received:
                 switch = Switch(self._parts.catalog, self._parts.roots)
                 with self._parts.catalog.transaction():
-                    plan = switch.plan()
+                    plan = switch.plan(replaces)
                 switch.carry_out(plan)
             elif self.look(exact=save_live is not None).dirty:
                 held = self._parts.catalog.need(line.version)
-                repair_version(self._parts, held)
+                repair_version(self._parts, held, replaces)
             else:  # Our scheduler may have written these files, and never synced them.
                 for root in self._parts.roots:
                     disk.sync_all(root.parent)
@@ -578,12 +580,13 @@ class Store:
             exclusive_lock(self._options.lock),
             self._saver.piece_of_work(waived=unsaved),
         ):
+            replaces = live_inodes(parts.roots)
             self._save_all(before_break(BreakCause.RESTORED))
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:
-                    line = restore_files(parts, trees, name)
+                    line = restore_files(parts, trees, name, replaces)
             else:
-                line = restore_version(parts, wanted, name)
+                line = restore_version(parts, wanted, name, replaces)
             self.expected_files.write()
         self._after_new_version()
         return line
