@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.e2e import lan
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, until
@@ -64,6 +66,13 @@ def scripts_in(state: Path) -> int:
         with contextlib.suppress(OSError):
             whole += script.read_text() == f"echo job {script.name}\n"
     return whole
+
+
+def rsync(backup: Path, state: Path) -> None:
+    subprocess.run(["rsync", "-a", "--delete", f"{backup}/", state], check=True)
+
+
+needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
 
 
 def delete_content(directory: Path) -> None:

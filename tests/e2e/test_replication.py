@@ -104,6 +104,8 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
     pool.lab.moved(before)
     pool.lost_at_most(LAG, known)
     pool.grown()
+    if mode == "majority":  # With as many jobs, both sides have the same files: nothing to save.
+        pool.grown(max(pool.jobs(old) - pool.ledger.taken(), 0) + 20)
     old.net.mend(old.number)
     leader = pool.current()
     assert mode == "none" or leader is not old

@@ -1,7 +1,6 @@
 """State that is replaced and not continued is saved first, and one command brings it back."""
 
 import shutil
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,7 +18,7 @@ from tests.e2e.administrator import (
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS, until
-from tests.e2e.replicas import Replicas, delete_content, scripts_in
+from tests.e2e.replicas import Replicas, delete_content, needs_rsync, rsync, scripts_in
 
 Replicated = Callable[..., Replicas]
 LEFTOVERS = 3  # That a member keeps.
@@ -106,13 +105,6 @@ def backed_up(pool: Replicas) -> tuple[Host, Path]:
     pool.submit(leader, 20)
     pool.everywhere(pool.grown(20))
     return leader, backup
-
-
-def rsync(backup: Path, state: Path) -> None:
-    subprocess.run(["rsync", "-a", "--delete", f"{backup}/", state], check=True)
-
-
-needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
 
 
 def comes_back(pool: Replicas, standby: Host, known: int) -> None:

@@ -13,7 +13,8 @@ from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
 from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.replicas import Replicas, scripts_in, write_scripts
+from tests.e2e.lab import STARTS, until
+from tests.e2e.replicas import Replicas, needs_rsync, rsync, scripts_in, write_scripts
 
 Replicated = Callable[..., Replicas]
 
@@ -152,6 +153,7 @@ def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
 
 
 @proves("state_adopted")
+@needs_rsync
 def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
     """Not while a scheduler runs. In a stopped pool it becomes the state of all members, what it
     replaces is saved on each, and nobody is alarmed.
@@ -165,8 +167,8 @@ def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
     for host in (leader, standby):
         assert "stop the HADs" in typed(host, "state", "adopt", "--reason", "a backup", code=1)
     pool.stop_hads()
-    pool.lose_live(standby)
-    shutil.copytree(backup, pool.state(standby))
+    until(lambda: not pool.listed(standby)["leader"], STARTS, lambda: "it still knows a leader")
+    rsync(backup, pool.state(standby))
     command_in(adopt(standby), "state restore")
     pool.lab.start()
     pool.current()
