@@ -8,7 +8,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from tempfile import TemporaryFile
-from typing import IO, Any, Protocol
+from typing import IO, Any, Protocol, TypeVar
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication import effects
@@ -335,6 +335,8 @@ class CatchUpTask:
 #        always matches the disk.
 # Law 3: after our own switch the live files are watched again before the answer is given.
 
+Result = TypeVar("Result")
+
 FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
     (UnstableError, Failure.UNSTABLE),
     (EmptyStateError, Failure.EMPTY),
@@ -515,8 +517,7 @@ class FileWork:
         def install() -> None:
             store.install(effect.line, effect.save_live, effect.save_held, unsaved=effect.unsaved)
 
-        async with self._tools.trigger.paused():
-            await self._tools.worker.do(install)
+        await self._switch(install)
         self._show_not_copied(())
         return Installed(effect.id, self._saved())
 
@@ -528,9 +529,16 @@ class FileWork:
                 return store.adopt(self._next(effect), unsaved=effect.unsaved)
             return store.restore(source, self._next(effect), unsaved=effect.unsaved)
 
-        async with self._tools.trigger.paused():
-            line = await self._tools.worker.do(restore)
+        line = await self._switch(restore)
         return Restored(effect.id, line, self._saved())
+
+    async def _switch(self, work: Callable[[], Result]) -> Result:
+        async with self._tools.trigger.paused():
+            result = await self._tools.worker.do(work)
+        if lost := self._tools.store.lost_writes:
+            self._tools.store.lost_writes = ""
+            self._tools.warn(lost)
+        return result
 
     def _saved(self) -> tuple[Saved, ...]:
         copies = self._tools.store.just_saved

@@ -4,7 +4,7 @@ import os
 import stat
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -298,6 +298,14 @@ class Scan:
 
     def everything(self) -> Iterator[Found]:
         return self._scan(b"", deep=True)
+
+    def among(self, paths: Iterable[EntryPath] | None) -> Iterator[Found]:
+        """at() for those of the paths that are in this root; None: everything()."""
+        if paths is None:
+            yield from self.everything()
+        for root, path in sorted(paths or ()):
+            if root == self.view.root:
+                yield from self.at(path)
 
     def at(self, path: bytes) -> Iterator[Found]:
         """Compare one entry; for a directory also its children.

@@ -74,10 +74,10 @@ class Source:
     digest: str = ""
 
 
-def live_files(roots: list[Root], name: str) -> Source:
+def files_in(trees: list[Tree], name: str) -> Source:
     """Raises OSError."""
-    size = sum(found.st_blocks * 512 for root in roots for _, found in root.live.walk())
-    entries = (one for index, root in enumerate(roots) for one in _entries_of(index, root.live))
+    size = sum(found.st_blocks * 512 for tree in trees for _, found in tree.walk())
+    entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
     return Source(name, size, entries)
 
 
@@ -166,7 +166,8 @@ def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
     disk.truncate(into, row.size)  # It may end with a hole.
 
 
-def _has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
+def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
+    """Whether the tree has the content of this row of a version. Raises OSError."""
     found = tree.stat(row.path)
     if found is None or kind_of(found) != row.kind:
         return False
@@ -231,7 +232,7 @@ class SavedCopies:
             with self.trees_of(copy.path) as trees:
                 entries = sum(1 for tree in trees for _ in tree.walk())
                 return entries == sum(1 for _ in rows.of(number)) and all(
-                    _has_entry(trees[row.root], rows, number, row) for row in rows.of(number)
+                    has_entry(trees[row.root], rows, number, row) for row in rows.of(number)
                 )
         except OSError:
             return False

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
-from hadelect.replication import damage
+from hadelect.replication import damage, late_writes
 from hadelect.replication.catalog import NOTHING, VersionRow
 from hadelect.replication.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.manifest import Kind
@@ -15,8 +15,8 @@ from hadelect.replication.saved_copies import (
     SavedCopies,
     SavedCopy,
     Source,
+    files_in,
     kept_version,
-    live_files,
 )
 from hadelect.replication.snapshot import PathsToCheck, Snapshot
 from hadelect.replication.store_parts import StoreParts
@@ -34,6 +34,7 @@ class Saver:
         self._copies = copies
         self._made: list[SavedCopy] = []  # By the piece of work that runs, or ran last.
         self._waived = False
+        self._compared: frozenset[int] = frozenset()  # The changes that this work has dealt with.
         self.saved: list[SavedCopy] = []  # The same, and copies that were there already.
 
     @contextlib.contextmanager
@@ -45,6 +46,7 @@ class Saver:
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
+        self._compared = frozenset()
         try:
             yield
         except Exception:
@@ -89,8 +91,8 @@ class Saver:
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Save the live files, unless these versions or a saved copy have all that is in them."""
         how, catalog = self._judged(how), self._parts.catalog
-        held = catalog.version(catalog.live_number)
-        name = f"{held.line.version}-files" if held else "none"
+        name = self._name_of_files(catalog.live_number)
+        self._compared = late_writes.before_save(self._parts)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = Snapshot(self._parts)
@@ -99,7 +101,25 @@ class Saver:
             is_safe = not _has_more_than(snapshot, others) or self._is_among(alike, draft, how)
             catalog.erase(draft)
         if not is_safe:
-            self._save(lambda: live_files(self._parts.roots, name), how)
+            self._save(lambda: files_in(snapshot.trees, name), how)
+
+    def switched_out(self) -> str:
+        """After a switch: save the former live files, if somebody wrote to them during this work.
+
+        Returns a warning if they cannot be saved; the switch is done all the same.
+        """
+        name = self._name_of_files(self._parts.catalog.shadow_number)
+        how = Save("somebody changed these files while they were being replaced", Concern.ALARM)
+        try:
+            if late_writes.has_happened(self._parts, self._compared):
+                self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
+        except (NoRoomToSaveError, OSError) as error:
+            return f"what was written to STATE_FILE while it was being replaced is lost: {error}"
+        return ""
+
+    def _name_of_files(self, number: int) -> str:
+        version = self._parts.catalog.version(number)
+        return f"{version.line.version}-files" if version else "none"
 
     def _is_among(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Whether one of them holds that version, with no lower concern. It counts as saved."""

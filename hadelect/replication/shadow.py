@@ -61,9 +61,7 @@ class Shadow:
         for root, tree in enumerate(self.trees):
             tree.forget()
             scan = Scan(View(self.rows, self.have, self.side, root, tree))
-            paths = [path for index, path in sorted(spots or ()) if index == root]
-            looks = [scan.everything()] if spots is EVERYWHERE else map(scan.at, paths)
-            self.doubt((root, found.path) for look in looks for found in look)
+            self.doubt((root, found.path) for found in scan.among(spots))
             self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
     def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:

@@ -326,11 +326,7 @@ class Snapshot:
             view = View(rows, self.draft.number, self.side, index, tree)
             notified = frozenset(path for root, path in spots.notified if root == index)
             scan = Scan(view, exact=spots.exact, notified=notified)
-            if spots.spots is None:
-                yield from scan.everything()
-            for root, path in spots.spots or ():
-                if root == index:
-                    yield from scan.at(path)
+            yield from scan.among(spots.spots)
             self.skipped |= {(index, path) for path in scan.skipped}
             for path, why in scan.unreadable.items():
                 self._collector.unreadable[index, path] = why

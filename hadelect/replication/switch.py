@@ -18,7 +18,6 @@ from hadelect.replication.disk import (
     GoneError,
     LockedError,
     StoreError,
-    UnstableError,
 )
 from hadelect.replication.file_tree import Root, Tree, signature
 from hadelect.replication.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
@@ -36,7 +35,6 @@ from hadelect.supervisor import state_lock
 
 
 # For each root, the inode that will be live; None if the version has no such root.
-Inodes = list[int | None]  # Of each root; None: it is not there.
 Plan = list[int | None]
 
 
@@ -71,10 +69,6 @@ def _inode(tree: Tree) -> int | None:
     return found.st_ino if found is not None else None
 
 
-def live_inodes(roots: list[Root]) -> Inodes:
-    return [_inode(root.live) for root in roots]
-
-
 def _is_in_place(root: Root, inode: int | None) -> bool:
     return _inode(root.live) == inode
 
@@ -107,15 +101,8 @@ class Switch:
         self.rows = Rows(catalog)
         self.roots = roots
 
-    def plan(self, replaces: Inodes) -> Plan:
-        """Record that the shadow will become live; within a transaction. Raises GoneError.
-
-        `replaces`: live_inodes() from before the live files were saved. Raises UnstableError if
-        somebody has put another tree in place since.
-        """
-        for root, inode in zip(self.roots, replaces, strict=True):
-            if _inode(root.live) not in {inode, None}:
-                raise UnstableError(f"{root.path} was replaced meanwhile: it stays for now")
+    def plan(self) -> Plan:
+        """Record that the shadow will become live; within a transaction. Raises GoneError."""
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
@@ -202,7 +189,7 @@ class Switch:
 # --- Restore an old version; repair the one that is held ---
 
 
-def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf, replaces: Inodes) -> Line:
+def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line:
     """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
     with parts.catalog.transaction():
         draft = Draft(parts.catalog)
@@ -210,11 +197,11 @@ def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf, replace
         line = line_of(draft.digest())
         draft.set_line(line)
         shadow = _prepare_shadow(parts, draft.number)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id), replaces)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
     return line
 
 
-def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf, replaces: Inodes) -> Line:
+def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line:
     """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):
@@ -231,11 +218,11 @@ def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf, replace
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:
-        _patch_and_switch(parts, shadow, _blocks_in(trees, file), replaces)
+        _patch_and_switch(parts, shadow, _blocks_in(trees, file))
     return line
 
 
-def repair_version(parts: StoreParts, held: VersionRow, replaces: Inodes) -> None:
+def repair_version(parts: StoreParts, held: VersionRow) -> None:
     """Rebuild the held version from the shadow, the packs and the live files.
 
     A newer received version is given up, because it occupies the shadow.
@@ -247,7 +234,7 @@ def repair_version(parts: StoreParts, held: VersionRow, replaces: Inodes) -> Non
             parts.abandon(number)
     with parts.catalog.transaction():
         shadow = _prepare_shadow(parts, held.id)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id), replaces)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id))
 
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
@@ -258,13 +245,13 @@ def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     return shadow
 
 
-def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill, replaces: Inodes) -> None:
+def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
     shadow.patch(fill)
     switch = Switch(parts.catalog, parts.roots)
     with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))
-        plan = switch.plan(replaces)
+        plan = switch.plan()
     parts.reader.forget()
     switch.carry_out(plan)
 

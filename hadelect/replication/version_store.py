@@ -74,7 +74,6 @@ from hadelect.replication.switch import (
     Switch,
     exclusive_lock,
     is_locked,
-    live_inodes,
     repair_version,
     restore_files,
     restore_version,
@@ -212,6 +211,7 @@ class Store:
     received: Line | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
+    lost_writes = ""  # Of the last switch: a warning if it replaced writes that it could not save.
     unseen: UnseenPaths  # Files that were written without an event; the next snapshot reads them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
@@ -509,25 +509,33 @@ class Store:
         self._end_unfinished_work()
         if line not in {self.received, self.held}:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
-        self._parts.written.close()
-        with (
-            store_errors("STATE_FILE"),
-            exclusive_lock(self._options.lock),
-            self._saver.piece_of_work(waived=unsaved),
-        ):
-            replaces = live_inodes(self._parts.roots)
+        with self._replacing("STATE_FILE", unsaved=unsaved):
             self._save(line, save_live, save_held)
             if line == self.received:
                 switch = Switch(self._parts.catalog, self._parts.roots)
                 with self._parts.catalog.transaction():
-                    plan = switch.plan(replaces)
+                    plan = switch.plan()
                 switch.carry_out(plan)
             elif self.look(exact=save_live is not None).dirty:
                 held = self._parts.catalog.need(line.version)
-                repair_version(self._parts, held, replaces)
+                repair_version(self._parts, held)
             else:  # Our scheduler may have written these files, and never synced them.
                 for root in self._parts.roots:
                     disk.sync_all(root.parent)
+
+    @contextlib.contextmanager
+    def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
+        """For work that may switch the live files. `what`: the subject of its errors."""
+        self._parts.written.close()
+        side = self._parts.catalog.live
+        with (
+            store_errors(what),
+            exclusive_lock(self._options.lock),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
+            yield
+            if self._parts.catalog.live != side:
+                self.lost_writes = self._saver.switched_out()
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
@@ -570,25 +578,17 @@ class Store:
         self._end_unfinished_work()
         parts = self._parts
         wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
-        parts.written.close()
 
         def name(digest: str) -> Line:
             return as_break(line_of(digest), BreakCause.RESTORED)
 
-        with (
-            store_errors("STATE_FILE or its shadow"),
-            exclusive_lock(self._options.lock),
-            self._saver.piece_of_work(waived=unsaved),
-        ):
-            replaces = live_inodes(parts.roots)
+        with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
             self._save_all(before_break(BreakCause.RESTORED))
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:
-                    line = restore_files(parts, trees, name, replaces)
+                    line = restore_files(parts, trees, name)
             else:
-                line = restore_version(parts, wanted, name, replaces)
-            self.expected_files.write()
-        self._after_new_version()
+                line = restore_version(parts, wanted, name)
         return line
 
     def _save_all(self, how: Save) -> None:

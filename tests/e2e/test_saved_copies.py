@@ -1,7 +1,9 @@
 """State that is replaced and not continued is saved first, and one command brings it back."""
 
+import contextlib
 import shutil
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -170,6 +172,55 @@ def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) 
     pool.current()
     assert not pool.saved(small)
     pool.lab.never_two()
+
+
+@contextlib.contextmanager
+def stranger_writing(state: Path) -> Iterator[set[str]]:
+    """Makes a link there every millisecond. Gives the names of those that it has made."""
+    names, ended = set(), threading.Event()
+
+    def write() -> None:
+        while not ended.wait(0.001):
+            name = f"note.{len(names)}"
+            (state / name).symlink_to(name)
+            names.add(name)
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        yield names
+    finally:
+        ended.set()
+        writer.join()
+
+
+def has_lost_none(pool: Replicas, host: Host, names: set[str]) -> None:
+    def lost() -> set[str]:
+        places = [pool.state(host), *(copy.files for copy in pool.saved(host))]
+        return names - {path.name for place in places for path in place.iterdir()}
+
+    assert names
+    until(lambda: not lost(), STARTS, lambda: f"lost: {sorted(lost())}")
+
+
+def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode: str) -> None:
+    pool = keyed(mode)
+    standby = pool.lab.peers(pool.running(scripts=40))[0]
+    with stranger_writing(pool.state(standby)) as names:
+        alarm_of(standby)
+    has_lost_none(pool, standby, names)
+
+
+def test_what_is_written_during_a_restore_is_saved(keyed: Replicated, mode: str) -> None:
+    pool = keyed(mode)
+    leader = pool.running(scripts=40)
+    pool.everywhere(pool.grown())
+    standby = pool.lab.peers(leader)[0]
+    pool.stop_hads()
+    version = "{term}.{sequence}".format_map(pool.listed(standby)["versions"][0]["version"])
+    with stranger_writing(pool.state(standby)) as names:
+        typed(standby, "state", "restore", version, "--reason", "a trial")
+    has_lost_none(pool, standby, names)
 
 
 def daemon_killed(pool: Replicas, leader: Host) -> None:

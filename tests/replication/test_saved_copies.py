@@ -12,7 +12,7 @@ from hadelect.core.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
 from hadelect.replication import store_parts
 from hadelect.replication.disk import EmptyStateError, GoneError, LockedError, StoreError
-from hadelect.replication.saved_copies import LEFTOVERS_KEPT, kept_version, live_files
+from hadelect.replication.saved_copies import LEFTOVERS_KEPT, files_in, kept_version
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -98,7 +98,7 @@ def test_a_version_is_saved_without_the_live_files(
         shutil.rmtree(target.spool)
     target.queue.write_bytes(bytes(target.queue.stat().st_size))
     write(source, b"another line")
-    assert replace_files(source, target, held=ALARM) == ["1.1"]
+    assert replace_files(source, target, held=ALARM) == ["1.1-files", "1.1"]
     assert saved_files(target, "1.1") == held
 
 
@@ -119,7 +119,7 @@ def test_holes_need_no_room(source: Member) -> None:
     source.snap()
     parts = source.store._parts
     assert kept_version(parts.reader, parts.catalog.versions()[0]).size < 2 * MIB
-    assert live_files(parts.roots, "1.1-files").size < 2 * MIB
+    assert files_in([root.live for root in parts.roots], "1.1-files").size < 2 * MIB
 
 
 # --- How many there are ---

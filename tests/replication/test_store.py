@@ -24,7 +24,6 @@ from hadelect.replication.disk import (
 )
 from hadelect.replication.file_tree import signature
 from hadelect.replication.manifest import BLOCK, EntryChange, Kind, Refused
-from hadelect.replication.saver import Saver
 from hadelect.replication.version_store import Options, Store
 from hadelect.supervisor import state_lock
 from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
@@ -501,38 +500,6 @@ def test_a_repair_that_lost_its_shadow(
     (target.queue.parent / ".job_queue.hadelect").unlink()
     assert target.store.look().dirty
     assert target.store.held == held
-
-
-@pytest.mark.parametrize("work", ["repair", "newer version"])
-def test_a_directory_that_is_put_in_place_meanwhile_stays(
-    source: Member, target: Member, monkeypatch: pytest.MonkeyPatch, work: str
-) -> None:
-    """An operator has removed the state, and copies a backup in after the store has saved."""
-    line = source.snap()
-    replicate(source, target)
-    while target.store.catch_up():
-        pass
-    if work == "newer version":
-        source.queue.write_bytes(b"newer")
-        line = source.snap()
-        send(source, target)
-    shutil.rmtree(target.spool)
-    save = Saver.live
-
-    def save_then_copy(*arguments, **options):
-        save(*arguments, **options)
-        target.spool.mkdir()
-        (target.spool / "job").write_bytes(b"of the backup")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(Saver, "live", save_then_copy)
-        with pytest.raises(UnstableError, match="was replaced"):
-            target.store.install(line, ALARM)
-    assert (target.spool / "job").read_bytes() == b"of the backup"
-    target.store.install(line, ALARM)
-    assert same(source, target)
-    [copy] = target.store.saved_copies()
-    assert [file.read_bytes() for file in copy.path.rglob("job")] == [b"of the backup"]
 
 
 def test_a_first_installation_keeps_what_is_there(source: Member, target: Member) -> None:

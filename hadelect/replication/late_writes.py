@@ -1,0 +1,57 @@
+"""Finds writes that reached the live files after they were compared, and before the switch.
+
+Example: a standby saves its changed files from 10:00:00 to 10:00:20, and then installs a version.
+At 10:00:15 an administrator copies a job into a directory that is saved already.
+
+No check before the switch can be the last one. So the files are checked after it, in the shadow,
+where no path of STATE_FILE leads any more.
+"""
+
+import stat
+from collections.abc import Iterator
+
+from hadelect.replication.file_tree import EntryPath, Found, Scan, View
+from hadelect.replication.file_watcher import EVERYWHERE
+from hadelect.replication.saved_copies import has_entry
+from hadelect.replication.store_parts import StoreParts
+
+
+def before_save(parts: StoreParts) -> frozenset[int]:
+    """A fingerprint of each live file that differs from the held version. Raises OSError."""
+    return frozenset(map(_fingerprint, _changed(parts, parts.catalog.live, EVERYWHERE)))
+
+
+def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
+    """Whether a switched-out file has content that is not of its version, the new one or `before`.
+
+    Raises OSError.
+    """
+    changed = _changed(parts, 1 - parts.catalog.live, parts.touched.since_survey())
+    return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
+
+
+def _changed(parts: StoreParts, side: int, paths: set[EntryPath] | None) -> Iterator[Found]:
+    """The files and links of that side that have content, and another signature than their row."""
+    number = parts.catalog.version_of(side)
+    for index, root in enumerate(parts.roots):
+        tree = root.live if side == parts.catalog.live else root.shadow
+        tree.forget()
+        for found in Scan(View(parts.reader.rows, number, side, index, tree)).among(paths):
+            if found.stat and found.stat.st_size and not stat.S_ISDIR(found.stat.st_mode):
+                yield found
+
+
+def _fingerprint(entry: Found) -> int:
+    """Without the change time of a root: the switch sets it."""
+    found = entry.stat
+    assert found is not None
+    times = found.st_mtime_ns, found.st_ctime_ns if entry.path else 0
+    return hash((entry.root, entry.path, found.st_ino, found.st_size, times))
+
+
+def _is_kept(parts: StoreParts, entry: Found) -> bool:
+    rows, tree = parts.reader.rows, parts.roots[entry.root].shadow
+    return any(
+        (row := rows.at(number, entry.root, entry.path)) and has_entry(tree, rows, number, row)
+        for number in (parts.catalog.shadow_number, parts.catalog.live_number)
+    )

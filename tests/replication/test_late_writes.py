@@ -1,0 +1,129 @@
+"""What is written to the live files between the decision to replace them and the switch."""
+
+import shutil
+
+import pytest
+
+from hadelect.replication import file_watcher, saved_copies
+from hadelect.replication.switch import Switch
+from tests.replication.machines import ALARM, Member, replicate, same, send
+
+LATE = b"written late"
+
+
+def new_file(member: Member) -> None:
+    (member.spool / "late").write_bytes(LATE)
+
+
+def new_directory(member: Member) -> None:
+    (member.spool / "a/b").mkdir(parents=True)
+    (member.spool / "a/b/late").write_bytes(LATE)
+
+
+def changed_again(member: Member) -> None:
+    (member.spool / "job").write_bytes(LATE)
+
+
+def changed_root(member: Member) -> None:
+    member.queue.write_bytes(LATE)
+
+
+def replaced_directory(member: Member) -> None:
+    backup = member.path / "backup"
+    backup.mkdir()
+    (backup / "job").write_bytes(LATE)
+    shutil.rmtree(member.spool)
+    backup.rename(member.spool)
+
+
+def install(source: Member, target: Member) -> None:
+    source.queue.write_bytes(b"newer")
+    line = source.snap()
+    send(source, target)
+    target.store.install(line)
+
+
+def save_and_install(source: Member, target: Member) -> None:
+    (target.spool / "job").write_bytes(b"written soon")
+    target.queue.write_bytes(b"written soon")
+    source.queue.write_bytes(b"newer")
+    line = source.snap()
+    send(source, target)
+    target.store.install(line, ALARM)
+
+
+def repair(_: Member, target: Member) -> None:
+    (target.spool / "job").write_bytes(b"written soon")
+    target.store.install(target.store.held, ALARM)
+
+
+def restore(_: Member, target: Member) -> None:
+    target.store.restore(target.store.held.version, target.line_of(2))
+
+
+WORK = [install, save_and_install, repair, restore]
+
+
+@pytest.fixture(autouse=True, params=["scanned", "watched"])
+def _in_step(request, source: Member, target: Member, monkeypatch) -> None:
+    """Both copies of the target are whole. After a few versions it watches them."""
+    watched = request.param == "watched"
+    monkeypatch.setattr(file_watcher, "FEW", 0 if watched else 1000)
+    for number in range(4 if watched else 1):
+        (source.spool / "job").write_bytes(b"job %d" % number)
+        source.snap()
+        replicate(source, target)
+        while target.store.catch_up():
+            pass
+
+
+def just_before_the_switch(monkeypatch, write) -> None:
+    carry_out = Switch.carry_out
+
+    def write_and_switch(switch, plan):
+        write()
+        carry_out(switch, plan)
+
+    monkeypatch.setattr(Switch, "carry_out", write_and_switch)
+
+
+def with_late_write(member: Member):
+    return [
+        copy
+        for copy in member.store.saved_copies()
+        if any(file.is_file() and file.read_bytes() == LATE for file in copy.path.rglob("*"))
+    ]
+
+
+@pytest.mark.parametrize("work", WORK)
+@pytest.mark.parametrize(
+    "write", [new_file, new_directory, changed_again, changed_root, replaced_directory]
+)
+def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, work, write) -> None:
+    just_before_the_switch(monkeypatch, lambda: write(target))
+    work(source, target)
+    assert same(source, target)
+    [copy] = with_late_write(target)
+    assert copy.alarms
+    assert copy in target.store.just_saved
+
+
+@pytest.mark.parametrize("work", WORK)
+def test_without_it_nothing_more_is_saved(source: Member, target: Member, work) -> None:
+    work(source, target)
+    assert len(target.store.saved_copies()) == (0 if work is install else 1)
+    assert not target.store.lost_writes
+
+
+def test_a_file_that_was_only_touched_is_not_saved(source, target, monkeypatch) -> None:
+    just_before_the_switch(monkeypatch, (target.spool / "job").touch)
+    install(source, target)
+    assert not target.store.saved_copies()
+
+
+def test_without_room_the_loss_is_named(source: Member, target: Member, monkeypatch) -> None:
+    monkeypatch.setattr(saved_copies, "RESERVE", 1 << 60)
+    just_before_the_switch(monkeypatch, lambda: new_file(target))
+    install(source, target)
+    assert same(source, target)
+    assert "while it was being replaced is lost" in target.store.lost_writes
