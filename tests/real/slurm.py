@@ -60,6 +60,7 @@ class Cluster:
         *self.heads, self.login = self.machines = site.machines
         self.controllers = Schedulers(self.heads, "slurmctld")
         self._numbers = itertools.count()
+        self._released: set[str] = set()
 
     def start(self) -> None:
         for machine in self.machines:
@@ -83,13 +84,17 @@ class Cluster:
         return name, f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'"
 
     def queue(self) -> dict[str, int]:
-        """The ids of the waiting jobs, by name."""
+        """The ids of the held jobs, by name.
+
+        A released one waits again if slurmctld dies before its next save, and then runs again.
+        """
         rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
-        return {name: int(number) for name, number in rows}
+        return {name: int(number) for name, number in rows if name not in self._released}
 
     def runs(self, name: str) -> None:
         """The job has its whole script."""
         self.login.sh(f"scontrol release {self.queue()[name]}")
+        self._released.add(name)
         self.login.wait_for(f"test -e /shared/ran-{name}")
 
     @contextlib.contextmanager

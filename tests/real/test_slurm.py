@@ -76,6 +76,9 @@ def story(
         at = time.monotonic()
         yield cluster.controllers.leader(), stream
     after = cluster.queue()
+    for head in cluster.heads:  # Before the verdict: the next story needs them.
+        if not head.init:
+            head.boot()
     lost = [at - when for job, when in stream.accepted.items() if job not in after]
     print(
         f"{name}: longest wait {stream.longest_wait:.1f} s; {len(lost)} jobs lost, from the last"
@@ -84,9 +87,6 @@ def story(
     assert before.items() <= after.items()
     assert not lost or (may_lose_seconds and max(lost) <= may_lose_seconds)
     cluster.runs([job for job, when in stream.accepted.items() if job in after and when < at][-1])
-    for head in cluster.heads:
-        if not head.init:
-            head.boot()
     all_ok(cluster.heads[0])
 
 
