@@ -127,7 +127,8 @@ def told_of(rules: Rules, state: State) -> Told:
     leading = state.leading
     if state.role is Role.LEADER and leading is not None:
         term, stopped = writes_under(rules, state), is_stopped(rules, state)
-        return Told(state.leader, term, True, leading.started, stopped, state.since)
+        leaving = state.leaving is not None
+        return Told(state.leader, term, True, leading.started, stopped, state.since, leaving)
     leads = leader_lives(state, state.now) or may_lead_on(rules, state)
     return Told(state.leader if leads else None, last_led(state))
 

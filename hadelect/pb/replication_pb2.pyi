@@ -140,20 +140,22 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started", "stopped", "since")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
+    LEAVING_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
     started: bool
     stopped: bool
     since: int
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ...) -> None: ...
+    leaving: bool
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after")

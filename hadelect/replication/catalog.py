@@ -15,6 +15,7 @@ import time
 from array import array
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -203,6 +204,16 @@ class Catalog:
         finally:
             self.rollback()
 
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """For many queries, and changes of temporary tables: each would take locks of its own."""
+        self.db.execute("SAVEPOINT reading")
+        try:
+            yield
+        finally:
+            if self.db.in_transaction:  # An error may have ended it.
+                self.db.execute("RELEASE reading")
+
     def begin(self) -> None:
         self.db.execute("BEGIN IMMEDIATE")
 
@@ -284,8 +295,12 @@ class Catalog:
     def drop_others(self, kept: list[int]) -> None:
         """Delete all versions but `kept` (ascending) and their rows; within a transaction."""
         marks = ", ".join("?" * len(kept))
+        query = f"SELECT id FROM versions WHERE id NOT IN ({marks})"
+        dropped = [number for (number,) in self.db.execute(query, kept)]
         self.db.execute(f"DELETE FROM versions WHERE id NOT IN ({marks})", kept)
         for before, number in pairwise((NOTHING, *kept)):
+            if not any(before < one < number for one in dropped):
+                continue
             for table in ("entries", "chunks"):
                 self.db.execute(
                     f"DELETE FROM {table} WHERE died > ? AND died <= ? AND {DEAD} AND born > ?",
@@ -338,20 +353,25 @@ class Catalog:
 
     def versions(self) -> list[VersionRow]:
         """The complete versions, newest first."""
-        found = self.db.execute(
-            "SELECT id, term, sequence, digest, ends, store, last_break, taken_at, entries, size "
-            "FROM versions WHERE complete ORDER BY id DESC"
-        )
-        return [_version_row(row) for row in found]
+        return self._versions("TRUE")
 
     def version(self, number: int) -> VersionRow | None:
-        return next((taken for taken in self.versions() if taken.id == number), None)
+        return next(iter(self._versions("id = ?", number)), None)
 
     def find(self, version: Version | None) -> VersionRow | None:
         """The version with the same term, sequence and digest."""
         if version is None:
             return None
-        return next((kept for kept in self.versions() if kept.line.version == version), None)
+        alike = self._versions("digest = ?", version.digest)
+        return next((kept for kept in alike if kept.line.version == version), None)
+
+    def _versions(self, condition: str, *values: object) -> list[VersionRow]:
+        found = self.db.execute(
+            "SELECT id, term, sequence, digest, ends, store, last_break, taken_at, entries, size "
+            f"FROM versions WHERE {condition} AND complete ORDER BY id DESC",
+            values,
+        )
+        return list(map(_version_row, found))
 
     def need(self, version: Version) -> VersionRow:
         taken = self.find(version)
@@ -367,6 +387,7 @@ def _break_of(column: str | None) -> Break | None:
     return Break(Term(term), sequence, break_cause(cause))
 
 
+@lru_cache(maxsize=256)  # Each piece of work lists the versions several times.
 def _version_row(row: tuple[Any, ...]) -> VersionRow:
     number, term, sequence, digest, ends, store, last_break, taken_at, entries, size = row
     listed = tuple(End(*end) for end in json.loads(ends))

@@ -42,7 +42,7 @@ from hadelect.replication.driver import (
     SnapshotCommand,
     World,
 )
-from hadelect.replication.file_watcher import CheckDeps, SnapshotTrigger
+from hadelect.replication.file_watcher import SnapshotTrigger, Watched
 from hadelect.replication.json_files import NoteFile, UnsentMessages
 from hadelect.replication.local_had import LocalHad
 from hadelect.replication.metrics import Metrics
@@ -282,9 +282,12 @@ class Daemon:
             self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
-        checks = CheckDeps(lambda: self.local.controllee_may_run, self.store.unseen)
+        self.local.on_leaving = lambda: self._worker.begin(self.store.compare_early)
+        watched = Watched(
+            self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
+        )
         self.trigger = SnapshotTrigger(
-            self.spec.roots, lambda: self.spec.settle, self.driver.submit, self._warn, checks
+            watched, lambda: self.spec.settle, self.driver.submit, self._warn
         )
         self._build_file_work(process.crashed)
         self.note_file = NoteFile(self.config.state_dir, self._warn)

@@ -7,6 +7,7 @@ import signal
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from tempfile import TemporaryFile
 from typing import IO, Any, Protocol, TypeVar
 
@@ -302,6 +303,8 @@ class SnapshotCommand:
 #
 # Law: in short pieces, so that other work on the store waits for one of them at most.
 
+SURVEY_SECONDS = 300.0  # Between two scans of the whole shadow.
+
 
 class CatchUpTask:
     def __init__(self, store: Store, worker: Worker, warn: Callable[[str], None]) -> None:
@@ -317,13 +320,19 @@ class CatchUpTask:
     async def run(self) -> None:
         """Never returns."""
         self.wake()
+        survey_at = time.monotonic() + SURVEY_SECONDS
         while True:
-            await self._wanted.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(survey_at - time.monotonic()):
+                    await self._wanted.wait()
             self._wanted.clear()
+            if is_due := time.monotonic() >= survey_at:
+                survey_at = time.monotonic() + SURVEY_SECONDS
             try:
                 with store_errors("the shadow of STATE_FILE"):
                     while await self._worker.do(self._store.catch_up):
                         pass
+                    await self._worker.do(partial(self._store.survey_shadow, again=is_due))
             except StoreError as error:
                 self._warn(f"the last version is in the live files only: {error}")
 
@@ -333,7 +342,6 @@ class CatchUpTask:
 # Law 1: every error is answered as a Failure, with its cause as text.
 # Law 2: only a transfer can be cancelled. Other work is finished once it has begun, so an answer
 #        always matches the disk.
-# Law 3: after our own switch the live files are watched again before the answer is given.
 
 Result = TypeVar("Result")
 
@@ -484,7 +492,10 @@ class FileWork:
         began = asyncio.get_running_loop().time()
 
         def snapshot() -> tuple[bool, Line | None]:
-            return tools.store.is_in_use(), tools.store.snapshot(
+            in_use = tools.store.is_in_use()
+            if effect.last and not in_use:
+                return in_use, tools.store.last_snapshot(self._next(effect), unsaved=effect.unsaved)
+            return in_use, tools.store.snapshot(
                 self._next(effect),
                 exact=effect.full,
                 accept_empty=effect.empty,
@@ -533,8 +544,8 @@ class FileWork:
         return Restored(effect.id, line, self._saved())
 
     async def _switch(self, work: Callable[[], Result]) -> Result:
-        async with self._tools.trigger.paused():
-            result = await self._tools.worker.do(work)
+        self._tools.trigger.begin()
+        result = await self._tools.worker.do(work)
         if lost := self._tools.store.lost_writes:
             self._tools.store.lost_writes = ""
             self._tools.warn(lost)

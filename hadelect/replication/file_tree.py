@@ -5,7 +5,6 @@ import stat
 import struct
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from hadelect.core.frozen import dataclass
@@ -24,21 +23,14 @@ AHEAD_NS = 2_000_000_000
 
 _GROUP = 4  # ACL_GROUP_OBJ
 
+_KINDS = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
 _pack = struct.Struct("<qQQQIII").pack
 _64_BITS = (1 << 64) - 1  # File systems store times that need more.
 
 
 def kind_of(found: os.stat_result) -> Kind | None:
     """None: a socket, a pipe, a device."""
-    match stat.S_IFMT(found.st_mode):
-        case stat.S_IFREG:
-            return Kind.FILE
-        case stat.S_IFDIR:
-            return Kind.DIRECTORY
-        case stat.S_IFLNK:
-            return Kind.SYMLINK
-        case _:
-            return None
+    return _KINDS.get(stat.S_IFMT(found.st_mode))
 
 
 def signature(found: os.stat_result) -> bytes:
@@ -122,14 +114,9 @@ class Tree:
     def full_path(self, path: bytes) -> bytes:
         return joined(self._location, path) if path else self._location
 
-    @contextmanager
-    def naming(self, path: bytes) -> Iterator[None]:
-        """Put the full path of this entry into an OSError."""
-        try:
-            yield
-        except OSError as error:
-            error.filename = self.full_path(path)
-            raise
+    def naming(self, path: bytes) -> "Naming":
+        """A context that puts the full path of this entry into an OSError."""
+        return Naming(self, path)
 
     def place(self, path: bytes) -> Place:
         """The parent directory and the name of a path. Raises OSError: a part is no directory."""
@@ -215,6 +202,21 @@ class Tree:
         disk.remove_tree(place.directory, place.name)
 
 
+@dataclass(frozen=True, slots=True)
+class Naming:
+    """Not a generator: it is entered several times for each file of a copy."""
+
+    tree: Tree
+    path: bytes
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if isinstance(error, OSError):
+            error.filename = self.tree.full_path(self.path)
+
+
 def _is_locked_directory(directory: int, name: bytes) -> bool:
     if disk.may(directory, name, os.R_OK | os.X_OK):
         return False
@@ -237,7 +239,8 @@ class Root:
         self.path = path
         self.parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.live = Tree(self.parent, path)
-        self.shadow = Tree(self.parent, path.with_name(f".{path.name}.hadelect"), ours=True)
+        self.shadow_path = path.with_name(f".{path.name}.hadelect")
+        self.shadow = Tree(self.parent, self.shadow_path, ours=True)
 
     def close(self) -> None:
         self.forget()
@@ -293,6 +296,7 @@ class Scan:
         self.exact = exact
         self._notified = notified
         self.skipped: list[bytes] = []  # Paths that are neither files, directories nor links.
+        self.linked: list[bytes] = []  # Files that have several names.
         # Paths that cannot be compared, and why. Nothing is found at or below them.
         self.unreadable: dict[bytes, str] = {}
 
@@ -372,12 +376,17 @@ class Scan:
         except OSError as error:
             self._cannot_read(path, error)
             return None
-        if found is not None and kind_of(found) is None:
+        kind = kind_of(found) if found is not None else None
+        if found is None:
+            pass
+        elif kind is None:
             self.skipped.append(path)
             found = None
-        if found is not None and too_long(path):
+        elif too_long(path):
             self.unreadable[path] = f"its path has more than {MAX_PATH} bytes; shorten it"
             found = None
+        elif kind is Kind.FILE and found.st_nlink > 1:
+            self.linked.append(path)
         return Found(self.view.root, path, found, row)
 
     def _cannot_read(self, path: bytes, error: OSError) -> None:

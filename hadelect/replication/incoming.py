@@ -7,15 +7,13 @@ Law 2: the live files are not changed. Their blocks are used only if they match 
 
 import os
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
 from hadelect.replication.disk import StoreError, store_error
-from hadelect.replication.file_tree import EntryPath
-from hadelect.replication.file_watcher import EVERYWHERE, is_small
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
@@ -156,7 +154,7 @@ class IncomingVersion:
         self._file: tuple[FileDraft, EntryChange] | None = None
         self._shadow: Shadow | None = None  # Set when the manifest is complete.
         self._local: LocalBlocks | None = None
-        self._open: tuple[int, bytes, int, Row] | None = None  # The file that is written to.
+        self._open: tuple[int, bytes, int] | None = None  # The file that is written to.
         self._unwritten = 0
         self._closed = False
 
@@ -236,18 +234,17 @@ class IncomingVersion:
 
     def _plan(self) -> None:
         self._check()
-        shadow = Shadow(self._parts.catalog, self._parts.roots, self._draft.number)
-        self._parts.reader.forget()
-        shadow.survey(self._paths_to_survey(shadow.have))
+        shadow = self._parts.survey(self._draft.number)
         self._parts.rot_check.walk(shadow)
         shadow.preserve(self._parts.packs)
         self._draft.set_line(self.line)
         self._parts.catalog.commit()
-        self._parts.touched.surveyed()
+        self._parts.watches.surveyed()
         self._shadow = shadow
         self._local = LocalBlocks(self._parts)
         try:
-            shadow.patch(self._fill)
+            with self._parts.catalog.reading():
+                shadow.patch(self._fill)
         finally:
             self._local.close()
         self._check_room(shadow.growth)
@@ -265,11 +262,6 @@ class IncomingVersion:
                     f"{self.line.version} needs {most} bytes more beside {root.path}, {free} are"
                     " free: make room there"
                 )
-
-    def _paths_to_survey(self, have: int) -> set[EntryPath] | None:
-        """Where the shadow may have changed. A small one is scanned fully (mapped memory)."""
-        touched, held = self._parts.touched.since_survey(), self._parts.catalog.version(have)
-        return touched if held is not None and not is_small(held.entries) else EVERYWHERE
 
     def _check(self) -> None:
         if self._file is not None:
@@ -312,6 +304,12 @@ class IncomingVersion:
 
     # --- Blocks ---
 
+    def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
+        """block() for each of them."""
+        with self._parts.catalog.reading():
+            for ref, data in runs:
+                self.block(ref, data)
+
     def block(self, ref: BlockRef, data: bytes | memoryview) -> None:
         """Write one run from missing(), in any order. A duplicate is ignored.
 
@@ -323,19 +321,17 @@ class IncomingVersion:
             raise Refused(f"blocks of {ref.path[:200]!r} that nobody asked for")
         if found[1]:
             return
+        row = self._parts.reader.rows.at(self._draft.number, ref.root, ref.path)
+        assert row is not None
+        length = length_of(ref, row.size)
+        if len(data) != length:
+            raise Refused(f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for")
+        wanted = self._parts.reader.wanted(row, self._draft.number, ref)
+        if wanted is None or digests_of(data) != wanted.digests:
+            raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
         try:
-            fd, row = self._opened(ref)
-            length = length_of(ref, row.size)
-            if len(data) != length:
-                raise Refused(f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for")
-            wanted = self._parts.reader.wanted(row, self._draft.number, ref)
-            if wanted is None or digests_of(data) != wanted.digests:
-                raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
-            disk.fill(fd, data, ref.index * BLOCK)
-            self._unwritten += length
-            if self._unwritten >= WRITEBACK_BYTES:
-                disk.start_writeback(fd)
-                self._unwritten = 0
+            if not self._shadow.create_small(row, data):
+                self._write(ref, data)
         except OSError as error:
             error.filename = self._parts.roots[ref.root].shadow.full_path(ref.path)
             raise store_error("the shadow of STATE_FILE", error) from error
@@ -343,14 +339,16 @@ class IncomingVersion:
         self._db.execute(query, (ref.root, ref.path, ref.index))
         self.bytes_missing -= length
 
-    def _opened(self, ref: BlockRef) -> tuple[int, Row]:
+    def _write(self, ref: BlockRef, data: bytes | memoryview) -> None:
         if self._open is None or self._open[:2] != (ref.root, ref.path):
             self._close_file()
-            row = self._parts.reader.rows.at(self._draft.number, ref.root, ref.path)
-            assert row is not None
             fd = self._parts.roots[ref.root].shadow.open(ref.path, disk.WRITE)
-            self._open = ref.root, ref.path, fd, row
-        return self._open[2], self._open[3]
+            self._open = ref.root, ref.path, fd
+        disk.fill(self._open[2], data, ref.index * BLOCK)
+        self._unwritten += len(data)
+        if self._unwritten >= WRITEBACK_BYTES:
+            disk.start_writeback(self._open[2])
+            self._unwritten = 0
 
     def _close_file(self) -> None:
         if self._open is not None:

@@ -10,10 +10,10 @@ where no path of STATE_FILE leads any more.
 import stat
 from collections.abc import Iterator
 
-from hadelect.replication.file_tree import EntryPath, Found, Scan, View
-from hadelect.replication.file_watcher import EVERYWHERE
+from hadelect.replication.file_tree import Found, Scan, View
 from hadelect.replication.saved_copies import has_entry
 from hadelect.replication.store_parts import StoreParts
+from hadelect.replication.watches import EVERYWHERE, Paths
 
 
 def before_save(parts: StoreParts) -> frozenset[int]:
@@ -26,11 +26,11 @@ def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
 
     Raises OSError.
     """
-    changed = _changed(parts, 1 - parts.catalog.live, parts.touched.since_survey())
+    changed = _changed(parts, 1 - parts.catalog.live, parts.watches.since_survey())
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
 
 
-def _changed(parts: StoreParts, side: int, paths: set[EntryPath] | None) -> Iterator[Found]:
+def _changed(parts: StoreParts, side: int, paths: Paths) -> Iterator[Found]:
     """The files and links of that side that have content, and another signature than their row."""
     number = parts.catalog.version_of(side)
     for index, root in enumerate(parts.roots):

@@ -58,6 +58,7 @@ class LocalHad:
         self.told = Told(None)
         self._flushing = False
         self.note: Callable[[str], None] = lambda _: None
+        self.on_leaving: Callable[[], None] = lambda: None
         self.follow_members: Callable[[Members], None] = lambda _: None
 
     @property
@@ -146,6 +147,8 @@ class LocalHad:
         if event is None:
             return  # Not for the policy, or a message of a later release.
         if isinstance(event, Told):
+            if event.started and event.leaving and not self.told.leaving:
+                self.on_leaving()
             self.told = event
             self._flushing = self._flushing and event.leads
         if isinstance(event, Flush):
@@ -165,7 +168,7 @@ def event_of(message: pb.FromHad) -> Event | None:
             leader = Name(text(told.leader, "leader")) if told.leader else None
             term = Term(number(told.term, "term"))
             since = Millis(number(told.since, "since")) if told.since else None
-            return Told(leader, term, told.leads, told.started, told.stopped, since)
+            return Told(leader, term, told.leads, told.started, told.stopped, since, told.leaving)
         case "prepare":
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None

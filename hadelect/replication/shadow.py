@@ -8,16 +8,17 @@ Law 2: the catalog is trusted only for a file whose signature is unchanged. Any 
 import contextlib
 import errno
 import heapq
+import itertools
 import os
 import stat
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator
 
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
-from hadelect.replication.file_tree import EntryPath, Root, Scan, View, parent_of, signature
-from hadelect.replication.file_watcher import EVERYWHERE
+from hadelect.replication.file_tree import Root, Scan, View, parent_of, signature
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
@@ -28,6 +29,7 @@ from hadelect.replication.manifest import (
     digest_of,
     digests_of,
 )
+from hadelect.replication.watches import Paths
 
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 FEW = 64  # So many files are synced one by one; more: the whole file system at once.
@@ -49,14 +51,18 @@ class Shadow:
         self.rows = Rows(catalog)
         self.number = number
         self.side = 1 - catalog.live
+        self._sign_query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
         self.have = catalog.version_of(self.side)
         self.trees = [root.shadow for root in roots]
         self._live = [root.live for root in roots]
         self.growth = [0] * len(roots)  # By root: the bytes that patch() needs on its disk.
         self.parents = [root.parent for root in roots]
-        self._intact = array("q")  # Doubtful rows that proved intact, in the order of wanted().
+        self._intact = array("q")  # Doubtful rows that proved intact.
+        self._is_many = False  # The whole file system will be synced, so no file is opened for it.
+        self._made = array("q")  # The rows of create_small(), …
+        self._signatures = bytearray()  # … and their signatures.
 
-    def survey(self, spots: set[EntryPath] | None = EVERYWHERE) -> None:
+    def survey(self, spots: Paths) -> None:
         """Mark files with a changed signature as doubtful; within a transaction."""
         for root, tree in enumerate(self.trees):
             tree.forget()
@@ -153,7 +159,8 @@ class Shadow:
             with contextlib.suppress(FileNotFoundError, NotADirectoryError), tree.naming(path):
                 tree.remove(path)
             yield
-        for row in self.wanted():
+        for count, row in enumerate(self.wanted()):
+            self._is_many = count >= FEW
             with self.trees[row.root].naming(row.path):
                 yield from self._make(row, fill, copies)
             yield
@@ -164,8 +171,36 @@ class Shadow:
                 self._directory(row)
             case Kind.SYMLINK:
                 self._link(row)
+            case _ if self._is_small(row) and self.trees[row.root].stat(row.path) is None:
+                self.growth[row.root] += row.size
+                digest = self.rows.chunk(row.file, self.number, 0)
+                for _, data in fill(row, 0, digest, -1) if row.size else [(0, b"")]:
+                    self.create_small(row, data)
             case _ if copies is None or not copies.put(row, self.trees[row.root].place(row.path)):
                 yield from self._file(row, fill)
+
+    def _is_small(self, row: Row) -> bool:
+        return self._is_many and row.size <= BLOCK and bool(row.path)
+
+    def create_small(self, row: Row, content: bytes | memoryview) -> bool:
+        """Create, fill and finish one of many small files with one open().
+
+        False if it is none of those, or exists: patch() creates all others. Raises OSError.
+        """
+        if not self._is_small(row):
+            return False
+        place = self.trees[row.root].place_to_change(row.path)
+        try:
+            fd = disk.create(place.directory, place.name)
+        except FileExistsError:
+            return False
+        try:
+            disk.write(fd, content, 0)
+            self._signatures += _set_header(row, fd)
+            self._made.append(row.id)
+        finally:
+            os.close(fd)
+        return True
 
     def _directory(self, row: Row) -> None:
         tree = self.trees[row.root]
@@ -267,7 +302,9 @@ class Shadow:
     def finish(self) -> None:
         """Set modes, owners and times, then sync; within a transaction. Raises OSError."""
         fds: list[int] = []
-        names = 0
+        names, size = 0, len(self._signatures) // max(1, len(self._made))
+        signatures = (self._signatures[at * size : (at + 1) * size] for at in itertools.count())
+        self.catalog.db.executemany(self._sign_query, zip(signatures, self._made, strict=False))
         with contextlib.ExitStack() as last:
             for names, row in enumerate(self._to_finish(), start=1):
                 with contextlib.ExitStack() as now, self.trees[row.root].naming(row.path):
@@ -278,7 +315,8 @@ class Shadow:
                     self._set(row, fd)
             is_locked = self._lock_directories()
             # An intact file may be one that our scheduler wrote and never synced.
-            if is_locked or self._intact or names + sum(1 for _ in self.unwanted()) > FEW:
+            is_many = self._is_many or names + sum(1 for _ in self.unwanted()) > FEW
+            if is_locked or self._intact or is_many:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)
                 return
@@ -311,13 +349,11 @@ class Shadow:
         return is_locked
 
     def _touched(self) -> Iterator[Row]:
-        """The rows of wanted(), without those that the patch found intact."""
-        same = iter(self._intact)
-        whole = next(same, None)
+        """The rows of wanted(), without those that the patch has finished or found intact."""
+        done = array("q", sorted(self._intact + self._made))
         for row in self.wanted():
-            if row.id == whole:
-                whole = next(same, None)
-            else:
+            at = bisect_left(done, row.id)
+            if at == len(done) or done[at] != row.id:
                 yield row
 
     def _open_to_finish(self, row: Row) -> int | None:
@@ -330,14 +366,10 @@ class Shadow:
     def _set(self, row: Row, fd: int | None) -> None:
         if fd is None:
             found = self.trees[row.root].stat(row.path)
+            sign = signature(found) if found is not None else None
         else:
-            disk.set_mode(fd, row.mode, row.uid, row.gid)
-            if row.kind == Kind.FILE:
-                disk.set_time(fd, row.mtime_ns)
-            found = os.fstat(fd)
-        sign = signature(found) if found is not None else None
-        query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
-        self.catalog.db.execute(query, (sign, row.id))
+            sign = _set_header(row, fd)
+        self.catalog.db.execute(self._sign_query, (sign, row.id))
 
     def _sync_directories(self) -> None:
         changed = {(row.root, parent_of(row.path)) for row in self._touched() if row.path}
@@ -348,6 +380,14 @@ class Shadow:
                 disk.sync(self.trees[root].directory(path))
         for parent in self.parents:
             disk.sync(parent)
+
+
+def _set_header(row: Row, fd: int) -> bytes:
+    """Give an open file or directory its mode, owner and time. Returns its signature."""
+    disk.set_mode(fd, row.mode, row.uid, row.gid)
+    if row.kind == Kind.FILE:
+        disk.set_time(fd, row.mtime_ns)
+    return signature(os.fstat(fd))
 
 
 def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
@@ -389,7 +429,7 @@ class RotCheck:
                 self._next = row.root, row.path, first
                 return
             last = min(blocks_of(row.size), first + left)
-            if not _is_intact(shadow, row, first, last):
+            if not _is_intact(shadow, row, first, last) and not shadow.doubted(row.root, row.path):
                 self._rotten.append((row.root, row.path))
                 shadow.doubt([(row.root, row.path)])
             left -= max(0, last - first)
@@ -399,20 +439,21 @@ class RotCheck:
 
 
 def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
-    """Whether these blocks are intact, or the file is already doubtful."""
-    if shadow.doubted(row.root, row.path):
-        return True
+    """Whether these blocks are intact."""
     try:
         fd = shadow.trees[row.root].open(row.path, disk.READ)
     except PermissionError:  # Its mode forbids it, and we are not root.
         return True
-    except (FileNotFoundError, NotADirectoryError):
+    except OSError:  # It is gone, or no file any more.
         return False
     try:
+        if not stat.S_ISREG(os.fstat(fd).st_mode):
+            return False
         for start in range(first - first % RUN, last, RUN):
             at = start % CHUNK * DIGEST
             wanted = shadow.rows.chunk(row.file, shadow.have, start // CHUNK)[at:][: RUN * DIGEST]
-            if digests_of(os.pread(fd, RUN * BLOCK, start * BLOCK)) != wanted:
+            length = min(RUN * BLOCK, row.size - start * BLOCK)
+            if digests_of(os.pread(fd, length, start * BLOCK)) != wanted:
                 return False
     finally:
         os.close(fd)

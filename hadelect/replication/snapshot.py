@@ -1,6 +1,6 @@
 """A consistent snapshot of files that are being written: all of them at one instant.
 
-First collect the changed entries. Then collect those that were written meanwhile (file_watcher.py),
+First collect the changed entries. Then collect those that were written meanwhile (watches.py),
 until a round finds no change. The result is the content at one instant: if a scheduler writes one
 file and then another, no version has the second without the first. Files that only grow need not
 stop; they are taken at the length that they had at that instant.
@@ -37,7 +37,6 @@ from hadelect.replication.file_tree import (
     recent,
     signature,
 )
-from hadelect.replication.file_watcher import EVERYWHERE, is_small
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
@@ -52,6 +51,7 @@ from hadelect.replication.manifest import (
 )
 from hadelect.replication.shadow import Fill, Shadow
 from hadelect.replication.store_parts import StoreParts
+from hadelect.replication.watches import EVERYWHERE, is_small
 
 # --- Collect: every live entry whose signature has changed goes into the draft ---
 #
@@ -353,9 +353,9 @@ class Snapshot:
 
     def _next_paths(self) -> PathsToCheck:
         """The paths for the next round."""
-        written = self.parts.written.poll()
+        written = self.parts.watches.poll()
         again, self._collector.unproven = self._collector.unproven, set()
-        notified = self.parts.written.unseen.mapped.union(written or (), again)
+        notified = self.parts.watches.unseen.mapped.union(written or (), again)
         if written is EVERYWHERE or self._linked:
             return PathsToCheck(notified=notified)
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
@@ -378,7 +378,7 @@ class Snapshot:
 
     def dirty(self, spots: PathsToCheck) -> bool:
         """As collect(), but the first difference is enough."""
-        unseen = self.parts.written.unseen.take()
+        unseen = self.parts.watches.unseen.take()
         found = self._found(replace(spots, notified=spots.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
@@ -457,12 +457,11 @@ class Order:
 
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
     """Raises as Store.snapshot, and OSError."""
-    parts.touched.close()  # Only a receiver needs these watches.
     try:
         for _ in range(ATTEMPTS):
             taken = _attempt(parts, order)
             if taken is not None:
-                parts.written.reset(taken.again)
+                parts.watches.reset(taken.again)
                 return taken
     finally:
         parts.block_cache.close()
@@ -482,8 +481,10 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     shadow = drafted.shadow
     if shadow is None:
         return drafted
+    parts.watches.surveyed()
     try:
-        shadow.patch(_blocks(parts), parts.early_copies)
+        with parts.catalog.reading():
+            shadow.patch(_blocks(parts), parts.early_copies)
     except _BlockChanged:
         parts.abandon(shadow.number)
         return None
@@ -498,8 +499,8 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     snapshot = Snapshot(parts, parts.early_copies)
     draft = snapshot.draft
     held = parts.catalog.version(snapshot.held)
-    written = parts.written.since_version()
-    notified = parts.written.unseen.take().union(written or ())
+    written = parts.watches.since_version()
+    notified = parts.watches.unseen.take().union(written or ())
     where = PathsToCheck(exact=order.exact, notified=notified)
     if (
         written is not EVERYWHERE
@@ -518,9 +519,7 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
         snapshot.refuse_empty()
     line = order.name(draft)
     draft.set_line(line)
-    shadow = Shadow(parts.catalog, parts.roots, draft.number)
-    if where.spots is EVERYWHERE:
-        shadow.survey()
+    shadow = parts.survey(draft.number, everywhere=where.spots is EVERYWHERE)
     shadow.preserve(parts.packs)
     return snapshot.result(line, shadow)
 

@@ -8,9 +8,9 @@ from hadelect.core.versions import BreakCause
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import Catalog, Row, Rows, VersionRow
 from hadelect.replication.file_tree import Root
-from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.shadow import RotCheck, Shadow
+from hadelect.replication.watches import EVERYWHERE, Watches, is_small
 
 # --- Retention: which versions are kept to be restored ---
 #
@@ -69,10 +69,21 @@ class StoreParts:
     packs: Packs
     reader: Reader
     rot_check: RotCheck
-    written: WrittenPaths
-    touched: TouchedShadowPaths
+    watches: Watches
     block_cache: BlockCache
     early_copies: EarlyCopies
+
+    def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
+        """The shadow, to be patched to that version; what was written in it is doubtful.
+
+        Call it within a transaction, and watches.surveyed() after that is committed.
+        """
+        self.reader.forget()
+        shadow, written = Shadow(self.catalog, self.roots, number), self.watches.since_survey()
+        has = self.catalog.version(shadow.have)
+        is_large = has is not None and not is_small(has.entries)
+        shadow.survey(written if is_large and not everywhere else EVERYWHERE)
+        return shadow
 
     def abandon(self, number: int) -> None:
         """Give up an unfinished version, and mark its changes to the shadow as doubtful."""
@@ -106,8 +117,7 @@ class StoreParts:
 
     def close(self) -> None:
         self.reader.forget()
-        self.written.close()
-        self.touched.close()
+        self.watches.close()
         self.block_cache.close()
         self.early_copies.close()
         self.packs.close()
@@ -151,22 +161,20 @@ class CatchUp:
         catalog = parts.catalog
         self._parts = parts
         self.number = catalog.live_number
-        parts.reader.forget()
         with catalog.transaction():
-            self._shadow = Shadow(catalog, parts.roots, self.number)
-            if catalog.has_doubtful():  # Our scheduler may have changed it after its last version.
-                self._shadow.survey()
+            # Our scheduler may have changed it after its last version.
+            self._shadow = parts.survey(self.number, everywhere=catalog.has_doubtful())
             self._shadow.preserve(parts.packs)
             catalog.put("catching_up", self.number)
+        parts.watches.surveyed()
         self._steps = self._shadow.steps(self._fill)
 
     def advance(self, seconds: float) -> bool:
         """Work for about so long; False when done. Close it after GoneError or OSError."""
-        until = time.monotonic() + seconds
-        for _ in self._steps:
-            if time.monotonic() >= until:
+        until, catalog = time.monotonic() + seconds, self._parts.catalog
+        with catalog.reading():
+            if any(time.monotonic() >= until for _ in self._steps):
                 return True
-        catalog = self._parts.catalog
         with catalog.transaction():
             self._shadow.finish()
             catalog.finish(self.number, (self._shadow.side,))

@@ -12,7 +12,7 @@ from pathlib import Path
 from hadelect.core.versions import Line
 from hadelect.replication import disk
 from hadelect.replication.blocks import OpenFile
-from hadelect.replication.catalog import Catalog, Draft, Row, Rows, VersionRow
+from hadelect.replication.catalog import Draft, Row, Rows, VersionRow
 from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
@@ -96,10 +96,11 @@ def _gone(root: Root) -> GoneError:
 
 
 class Switch:
-    def __init__(self, catalog: Catalog, roots: list[Root]) -> None:
-        self.catalog = catalog
-        self.rows = Rows(catalog)
-        self.roots = roots
+    def __init__(self, parts: StoreParts) -> None:
+        self.catalog = parts.catalog
+        self.rows = Rows(parts.catalog)
+        self.roots = parts.roots
+        self._watches = parts.watches
 
     def plan(self) -> Plan:
         """Record that the shadow will become live; within a transaction. Raises GoneError."""
@@ -131,11 +132,12 @@ class Switch:
 
     def carry_out(self, plan: Plan) -> None:
         """Raises GoneError after a rollback, if a root is lost. After OSError, call recover()."""
-        for root, inode in zip(self.roots, plan, strict=True):
-            root.forget()
-            if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
-                _exchange(root)
-            disk.sync(root.parent)
+        with self._watches.switching():
+            for root, inode in zip(self.roots, plan, strict=True):
+                root.forget()
+                if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
+                    _exchange(root)
+                disk.sync(root.parent)
         pairs = zip(self.roots, plan, strict=True)
         if lost := [root for root, inode in pairs if _is_lost(root, inode)]:
             self._roll_back(plan)
@@ -238,16 +240,14 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
 
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
-    parts.reader.forget()
-    shadow = Shadow(parts.catalog, parts.roots, number)
-    shadow.survey()
+    shadow = parts.survey(number, everywhere=True)
     shadow.preserve(parts.packs)
     return shadow
 
 
 def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
     shadow.patch(fill)
-    switch = Switch(parts.catalog, parts.roots)
+    switch = Switch(parts)
     with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))

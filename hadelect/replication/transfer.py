@@ -445,11 +445,7 @@ class Downloads:
     async def _put(
         self, incoming: IncomingVersion, refs: list[BlockRef], found: Sequence[bytes | memoryview]
     ) -> None:
-        def put() -> None:
-            for ref, data in zip(refs, found, strict=True):
-                incoming.block(ref, data)
-
-        await self._deps.worker.do(put)
+        await self._deps.worker.do(lambda: incoming.blocks(zip(refs, found, strict=True)))
         assert self.progress is not None
         self.progress.got += sum(map(len, found))
         self.changed()

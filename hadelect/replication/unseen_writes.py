@@ -74,6 +74,10 @@ class LivePaths:
         self.roots = tuple(os.fsencode(root.parent.resolve() / root.name) for root in roots)
         self._prefixes = tuple(root + b"/" for root in self.roots)
 
+    def absolute(self, entry: EntryPath) -> bytes:
+        root, path = entry
+        return self._prefixes[root] + path if path else self.roots[root]
+
     def contains(self, path: bytes) -> bool:
         return path.startswith(self._prefixes) or path in self.roots
 

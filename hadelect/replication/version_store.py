@@ -47,8 +47,8 @@ from hadelect.replication.disk import (
     store_errors,
 )
 from hadelect.replication.file_tree import Root
-from hadelect.replication.file_watcher import TouchedShadowPaths, WrittenPaths
 from hadelect.replication.incoming import IncomingVersion
+from hadelect.replication.last_writes import LastWrites
 from hadelect.replication.manifest import EntryChange, Refused
 from hadelect.replication.provenance_file import ProvenanceFile
 from hadelect.replication.read_only_store import ReadOnlyStore
@@ -78,7 +78,7 @@ from hadelect.replication.switch import (
     restore_files,
     restore_version,
 )
-from hadelect.replication.unseen_writes import UnseenPaths
+from hadelect.replication.watches import EVERYWHERE, Watches
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -134,9 +134,8 @@ def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[Stor
         packs = Packs(directory / "packs", catalog)
         reader = Reader(catalog, trees, packs)
         caches = BlockCache(directory), EarlyCopies(trees)
-        watched = WrittenPaths(trees), TouchedShadowPaths(trees)
-        parts = StoreParts(catalog, trees, packs, reader, RotCheck(), *watched, *caches)
-        Switch(catalog, trees).recover(used)
+        parts = StoreParts(catalog, trees, packs, reader, RotCheck(), Watches(trees), *caches)
+        Switch(parts).recover(used)
         recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
@@ -212,7 +211,7 @@ class Store:
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
     lost_writes = ""  # Of the last switch: a warning if it replaced writes that it could not save.
-    unseen: UnseenPaths  # Files that were written without an event; the next snapshot reads them.
+    watches: Watches  # Any thread may use them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
     # Why nothing may be written now, with path and remedy; "" = it may. The argument: whether the
@@ -243,7 +242,8 @@ class Store:
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = SavedCopies(directory / "aside", parts.roots)
         self._saver = Saver(parts, self._copies)
-        self.unseen = parts.written.unseen
+        self.watches = parts.watches
+        self._last_writes = LastWrites(parts)
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
@@ -285,7 +285,7 @@ class Store:
             self._incoming = None
         self._parts.reader.forget()
         with store_errors("STATE_FILE"):
-            Switch(self._parts.catalog, self._parts.roots).recover(self._options.lock)
+            Switch(self._parts).recover(self._options.lock)
         for number in self._parts.catalog.unfinished():
             self._parts.abandon(number)
         self._read_held()
@@ -379,8 +379,25 @@ class Store:
             order = Order(lambda draft: self._name(draft, line_of, gap), exact, accept_empty)
             return self._take(order)
 
+    def compare_early(self) -> None:
+        """The controllee is being stopped: do now what last_snapshot() need not wait for."""
+        with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
+            self._last_writes.compare()
+
+    def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Line | None:
+        """As an exact snapshot(), after the controllee has ended. It reads less."""
+        self._end_unfinished_work(shadow=False)
+        with store_errors("STATE_FILE"):
+            exact = not self._last_writes.are_known()
+        line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
+        self.watches.reset(EVERYWHERE)  # All are compared once more when they are replaced.
+        return line
+
     def _take(self, order: Order) -> Line | None:
+        gaps = self._last_writes.gaps()
         taken = take_snapshot(self._parts, order)
+        if order.exact:
+            self._last_writes.all_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
         return taken.line
@@ -471,6 +488,19 @@ class Store:
             self._after_new_version(seen=False)
         return more
 
+    def survey_shadow(self, *, again: bool) -> None:
+        """Call it when idle, so that the next version need not wait for a long survey.
+
+        `again`: scan all of it, for the writes that cause no event. Raises OSError.
+        """
+        parts = self._parts
+        is_idle = self._incoming is None and self._catch_up is None and self.received is None
+        number = parts.catalog.shadow_number
+        if is_idle and number != NOTHING and (again or parts.watches.needs_long_survey()):
+            with parts.catalog.transaction():
+                parts.survey(number, everywhere=again)
+            parts.watches.surveyed()
+
     # --- Receiving ---
 
     def receive(self, line: Line, base: Version | None) -> IncomingVersion:
@@ -512,7 +542,7 @@ class Store:
         with self._replacing("STATE_FILE", unsaved=unsaved):
             self._save(line, save_live, save_held)
             if line == self.received:
-                switch = Switch(self._parts.catalog, self._parts.roots)
+                switch = Switch(self._parts)
                 with self._parts.catalog.transaction():
                     plan = switch.plan()
                 switch.carry_out(plan)
@@ -526,7 +556,6 @@ class Store:
     @contextlib.contextmanager
     def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
         """For work that may switch the live files. `what`: the subject of its errors."""
-        self._parts.written.close()
         side = self._parts.catalog.live
         with (
             store_errors(what),
@@ -535,6 +564,7 @@ class Store:
         ):
             yield
             if self._parts.catalog.live != side:
+                self._last_writes.all_known(self._last_writes.gaps())
                 self.lost_writes = self._saver.switched_out()
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()

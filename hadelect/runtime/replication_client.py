@@ -297,6 +297,7 @@ def put_told(told: Told) -> pb.Told:
         started=told.started,
         stopped=told.stopped,
         since=told.since,
+        leaving=told.leaving,
     )
 
 

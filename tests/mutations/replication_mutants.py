@@ -176,7 +176,7 @@ REPLICATION = (
     Mutant(
         "an exchange is not synced",
         "replication/switch.py",
-        "            disk.sync(root.parent)\n        pairs",
+        "                disk.sync(root.parent)\n        pairs",
         "        pairs",
         "after a power cut the old state is live and is taken for the new one",
         test(f"{POWER_CUT}[install-few files]"),

@@ -9,6 +9,7 @@ from pathlib import Path
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.versions import Line, continued
 from hadelect.core.vocabulary import Term
+from hadelect.replication.file_watcher import Watched
 from hadelect.replication.manifest import BLOCK
 from hadelect.replication.version_store import Options, Store
 
@@ -34,6 +35,9 @@ class Member:
     def reopen(self) -> None:
         self.store.close()
         self.store = self.open()
+
+    def watched(self, may_run: Callable[[], bool] = lambda: False) -> Watched:
+        return Watched([self.queue, self.spool], self.store.watches, may_run)
 
     def snap(self) -> Line | None:
         return self.store.snapshot(self.line_of(1))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import disk, file_tree, file_watcher
+from hadelect.replication import disk, file_tree, watches
 from hadelect.replication.catalog import Draft
 from hadelect.replication.disk import StoreError
 from hadelect.replication.manifest import (
@@ -38,7 +38,7 @@ def pair(
 ) -> Iterator[Pair]:
     """Of a large state, only the paths that inotify has reported are scanned."""
     if request.param == "large":
-        monkeypatch.setattr(file_watcher, "FEW", 0)
+        monkeypatch.setattr(watches, "FEW", 0)
     leader, standby = Member(place / "leader"), Member(place / "standby")
     leader.spool.mkdir()
     leader.queue.write_bytes(b"queue")

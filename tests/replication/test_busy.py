@@ -14,9 +14,10 @@ import pytest
 
 from hadelect.core.replication.events import Changed
 from hadelect.core.versions import Line
-from hadelect.replication import disk, file_tree, file_watcher, shadow
+from hadelect.replication import disk, file_tree, file_watcher, inotify, shadow, watches
 from hadelect.replication.disk import StoreError
-from hadelect.replication.file_watcher import EntryPath, WrittenPaths
+from hadelect.replication.file_tree import EntryPath
+from hadelect.replication.watches import Watches
 from tests.replication.machines import Member, fill, replicate, same, tree
 from tests.runtime.members import until
 
@@ -55,7 +56,7 @@ for number in range(1 << 40):
 @pytest.fixture
 def source(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     """Treat the state as too large for a full scan."""
-    monkeypatch.setattr(file_watcher, "FEW", 0)
+    monkeypatch.setattr(watches, "FEW", 0)
     member = Member(place / "source")
     fill(member)
     member.snap()
@@ -80,15 +81,15 @@ def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Line | None:
 
     On a busy machine it could otherwise write in every round, and the snapshot would rightly fail.
     """
-    looks, poll = itertools.count(1), WrittenPaths.poll
+    looks, poll = itertools.count(1), Watches.poll
 
-    def look(self: WrittenPaths) -> set[EntryPath] | None:
+    def look(self: Watches) -> set[EntryPath] | None:
         if next(looks) == 3:
             writer.send_signal(signal.SIGSTOP)
         return poll(self)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(WrittenPaths, "poll", look)
+        patch.setattr(Watches, "poll", look)
         try:
             return source.snap()
         finally:
@@ -171,7 +172,7 @@ def test_what_inotify_cannot_tell(source: Member, monkeypatch: pytest.MonkeyPatc
     (source.spool / "after").touch()
     source.snap()
     assert (source.path / ".spool.hadelect" / "after").exists()
-    monkeypatch.setattr(file_watcher, "_checked", refuse)
+    monkeypatch.setattr(inotify, "_checked", refuse)
     for name in ("blind", "blind/again"):
         (source.spool / name).mkdir()
         source.snap()
@@ -220,16 +221,16 @@ def test_a_write_through_a_hard_link_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The periodic full scan finds it, although inotify misses it."""
-    monkeypatch.setattr(file_watcher, "FEW", 0)
+    monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
     follow(source, target, 4)
     (place / "other name").hardlink_to(target.path / ".spool.hadelect" / "new")
     assert not target.store.catch_up()
-    target.store._parts.touched.since_survey()  # inotify reported the link itself.
-    target.store._parts.touched.surveyed()
+    target.store._parts.watches.since_survey()  # inotify reported the link itself.
+    target.store._parts.watches.surveyed()
     (place / "other name").write_bytes(b"?")
-    monkeypatch.setattr(file_watcher, "FULL_SCAN_SECONDS", 0.0)
+    target.store.survey_shadow(again=True)
     (source.spool / "last").write_bytes(b"all")
     source.snap()
     replicate(source, target)
@@ -291,14 +292,14 @@ def test_what_grew_after_the_instant_is_in_the_next_version(
     """Although nobody writes to it any more."""
     log, taken = source.spool / "log", source.path / ".spool.hadelect" / "log"
     log.write_bytes(b"0")
-    asked, lines = WrittenPaths.poll, iter((b"1", b"2", b"3"))
+    asked, lines = Watches.poll, iter((b"1", b"2", b"3"))
 
-    def grow(self: WrittenPaths) -> set[EntryPath] | None:
+    def grow(self: Watches) -> set[EntryPath] | None:
         with log.open("ab") as file:
             file.write(next(lines, b""))
         return asked(self)
 
-    monkeypatch.setattr(WrittenPaths, "poll", grow)
+    monkeypatch.setattr(Watches, "poll", grow)
     source.snap()
     assert (taken.read_bytes(), log.read_bytes()) == (b"012", b"0123")
     source.snap()
@@ -306,12 +307,12 @@ def test_what_grew_after_the_instant_is_in_the_next_version(
 
 
 async def test_small_versions_follow_a_large_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The pause after a snapshot is limited, however long that one took."""
     monkeypatch.setattr(file_watcher, "MAX_PAUSE", 0.1)
     told: list[Changed] = []
-    seen = file_watcher.SnapshotTrigger([tmp_path], lambda: 0.02, told.append, lambda _: None)
+    seen = file_watcher.SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)
     seen.cost(1000.0)
     seen.touch()
     await until(lambda: Changed(settled=True) in told)

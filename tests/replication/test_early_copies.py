@@ -13,9 +13,10 @@ import pytest
 
 from hadelect.replication import blocks, disk, snapshot
 from hadelect.replication.blocks import Copy, EarlyCopies, Reader
-from hadelect.replication.file_watcher import EntryPath, WrittenPaths
+from hadelect.replication.file_tree import EntryPath
 from hadelect.replication.manifest import BLOCK
 from hadelect.replication.snapshot import PathsToCheck, Snapshot
+from hadelect.replication.watches import Watches
 from tests.replication.machines import Member, replicate, same
 
 CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.
@@ -117,7 +118,7 @@ def test_when_it_is_copied_later(
                 return copy
 
             monkeypatch.setattr(EarlyCopies, "begin", and_changed)
-            monkeypatch.setattr(WrittenPaths, "poll", lambda _: set())
+            monkeypatch.setattr(Watches, "poll", lambda _: set())
     named: list[int] = []
     monkeypatch.setattr(disk, "link", lambda fd, *_: named.append(fd))
     leader.snap()

@@ -12,17 +12,17 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.events import Changed, Checked, Warned
-from hadelect.replication import disk, file_tree, file_watcher, unseen_writes
-from hadelect.replication.disk import LockedError
-from hadelect.replication.file_watcher import CheckDeps, SnapshotTrigger
-from tests.replication.machines import Member
+from hadelect.replication import disk, file_tree, inotify, unseen_writes, watches
+from hadelect.replication.file_watcher import SnapshotTrigger
+from tests.replication.machines import Member, replicate
 from tests.runtime.members import until
 
 
-async def test_the_first_write_after_a_snapshot_began_is_told_at_once(tmp_path: Path) -> None:
+async def test_the_first_write_after_a_snapshot_began_is_told_at_once(source: Member) -> None:
     """Even during the pause after a costly snapshot: from now on a crash loses something."""
     told: list[Changed] = []
-    trigger = SnapshotTrigger([tmp_path], lambda: 0.02, told.append, lambda _: None)
+    trigger = SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)
+    await trigger.start()
     watching = asyncio.create_task(trigger.run())
     trigger.cost(100.0)
     for _ in range(3):
@@ -30,7 +30,7 @@ async def test_the_first_write_after_a_snapshot_began_is_told_at_once(tmp_path: 
         before = len(told)
 
         def noticed(before: int = before) -> bool:
-            (tmp_path / "job").write_text("x")
+            (source.spool / "job").write_text("x")
             return len(told) > before
 
         await until(noticed)
@@ -47,9 +47,8 @@ class Leader:
         self.spool, self.shadow = self.member.spool, path / ".spool.hadelect"
         self.may_run = True
         self.told: list[Changed | Checked | Warned] = []
-        checks = CheckDeps(lambda: self.may_run, self.member.store.unseen)
-        roots = [self.member.queue, self.spool]
-        self.trigger = SnapshotTrigger(roots, lambda: 999, self.told.append, lambda _: None, checks)
+        watched = self.member.watched(lambda: self.may_run)
+        self.trigger = SnapshotTrigger(watched, lambda: 999, self.told.append, lambda _: None)
 
     async def has_changed(self) -> bool:
         """Whether Changed has come before the next Checked. If so, a snapshot is taken."""
@@ -70,7 +69,7 @@ class Leader:
 @pytest.fixture
 async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
     """Its state counts as large, and no file as so recent that it is read anyway."""
-    monkeypatch.setattr(file_watcher, "FEW", 0)
+    monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)
     leader = Leader(tmp_path / "leader")
     (leader.spool / "d").mkdir(parents=True)
@@ -150,13 +149,14 @@ async def test_watches_follow_directories(leader: Leader) -> None:
     assert not await leader.has_changed()
 
 
-@pytest.mark.parametrize("watches", [True, False])
+@pytest.mark.parametrize("has_watches", [True, False])
 async def test_every_write_to_mapped_memory_is_copied(
-    leader: Leader, monkeypatch: pytest.MonkeyPatch, watches: bool
+    leader: Leader, monkeypatch: pytest.MonkeyPatch, has_watches: bool
 ) -> None:
     """Only the first one changes the file's time. A mapping that is not written to is idle."""
-    if not watches:
-        monkeypatch.setattr(file_watcher, "_checked", no_watches)
+    if not has_watches:
+        monkeypatch.setattr(inotify, "_checked", no_watches)
+        leader.member.store.watches.restart()
     await leader.trigger.start()
     with scheduler(leader.spool / "d" / "db") as run:
         run("memory = mmap.mmap(fd, 0); os.close(fd)")
@@ -218,9 +218,10 @@ async def test_without_watches_it_polls_and_warns(
     leader: Leader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The warning ends when there are watches again."""
-    monkeypatch.setattr(file_watcher, "RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(watches, "RETRY_SECONDS", 0.0)
     with monkeypatch.context() as patch:
-        patch.setattr(file_watcher, "_checked", no_watches)
+        patch.setattr(inotify, "_checked", no_watches)
+        leader.member.store.watches.restart()
         await leader.trigger.start()
         (warned,) = leader.told
         assert "raise fs.inotify.max_user_watches" in warned.texts[0]
@@ -233,12 +234,32 @@ async def test_without_watches_it_polls_and_warns(
     assert leader.told == [warned, Warned("watches", ())]
 
 
-async def test_writes_during_a_refused_switch_are_reported(leader: Leader) -> None:
-    await leader.trigger.start()
-    with contextlib.suppress(LockedError):
-        async with leader.trigger.paused():
-            leader.member.queue.write_bytes(b"1")
-            await leader.trigger.check()
-            assert not leader.told
-            raise LockedError
-    assert await leader.has_changed()
+async def test_a_switch_is_no_write_and_keeps_the_watches(
+    leader: Leader, source: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each new directory is watched once on each side, and a write to any live one is seen."""
+    standby = Leader(leader.member.path.with_name("standby"))
+    standby.may_run = False
+    await standby.trigger.start()
+    made, watch = [], inotify.watch
+    monkeypatch.setattr(inotify, "watch", lambda *given: made.append(1) or watch(*given))
+    for number in range(6):
+        (source.spool / f"job.{number}").mkdir()
+        source.snap()
+        source.store.watches.since_survey()
+        made.clear()
+        replicate(source, standby.member)
+        while standby.member.store.catch_up():
+            pass
+        standby.member.store.survey_shadow(again=False)
+        await standby.trigger.check()
+        assert not standby.told
+    assert len(made) == 2
+    (standby.shadow / "job.5" / "script").write_bytes(b"not live")
+    await standby.trigger.check()
+    assert not standby.told
+    (standby.spool / "job.5" / "script").write_bytes(b"live")
+    await standby.trigger.check()
+    assert standby.told == [Changed(settled=False)]
+    standby.trigger.close()
+    standby.member.store.close()

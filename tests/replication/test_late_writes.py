@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from hadelect.replication import file_watcher, saved_copies
+from hadelect.replication import saved_copies, watches
 from hadelect.replication.switch import Switch
 from tests.replication.machines import ALARM, Member, replicate, same, send
 
@@ -68,7 +68,7 @@ WORK = [install, save_and_install, repair, restore]
 def _in_step(request, source: Member, target: Member, monkeypatch) -> None:
     """Both copies of the target are whole. After a few versions it watches them."""
     watched = request.param == "watched"
-    monkeypatch.setattr(file_watcher, "FEW", 0 if watched else 1000)
+    monkeypatch.setattr(watches, "FEW", 0 if watched else 1000)
     for number in range(4 if watched else 1):
         (source.spool / "job").write_bytes(b"job %d" % number)
         source.snap()

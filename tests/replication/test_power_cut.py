@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import file_tree, file_watcher
+from hadelect.replication import file_tree, watches
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
 from tests.replication.machines import Member, replicate, same
@@ -148,7 +148,7 @@ def test_power_cuts_as_leader_and_as_standby(
 ) -> None:
     machine, other = pair
     dice = random.Random(seed)
-    monkeypatch.setattr(file_watcher, "FEW", seed % 2 * file_watcher.FEW)
+    monkeypatch.setattr(watches, "FEW", seed % 2 * watches.FEW)
     for term in range(1, 12, 2):
         for _ in range(dice.randint(1, 2)):
             work(machine, dice)

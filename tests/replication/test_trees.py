@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from hadelect.core.versions import Line
-from hadelect.replication import file_watcher
+from hadelect.replication import watches
 from hadelect.replication.disk import EmptyStateError
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, same, tree
@@ -31,19 +31,19 @@ class Trees(RuleBasedStateMachine):
         super().__init__()
         self.home = Path(tempfile.mkdtemp(dir=MEMORY))
         self.leader, self.backup = Member(self.home / "one"), Member(self.home / "two")
-        self.term, self.turn, self.few = 1, 0, file_watcher.FEW
+        self.term, self.turn, self.few = 1, 0, watches.FEW
         self.kept: dict[str, tuple[Line, object]] = {}
 
-    @initialize(few=st.sampled_from([0, file_watcher.FEW]))
+    @initialize(few=st.sampled_from([0, watches.FEW]))
     def begin(self, few: int) -> None:
         """`few`: too large to be looked at all over with every version, or not."""
-        self.few = file_watcher.FEW
-        file_watcher.FEW = few
+        self.few = watches.FEW
+        watches.FEW = few
         fill(self.leader)
         self.snap()
 
     def teardown(self) -> None:
-        file_watcher.FEW = self.few
+        watches.FEW = self.few
         self.leader.store.close()
         self.backup.store.close()
         shutil.rmtree(self.home)

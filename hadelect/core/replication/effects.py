@@ -77,6 +77,7 @@ class Snapshot:
     empty: bool = False  # An operator has accepted an empty state.
     gap: BreakCause | None = None
     unsaved: bool = False  # An operator allows it to go on if there is no room to save.
+    last: bool = False  # Full and without a gap, and the next controllee waits for it.
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,6 +69,7 @@ class Told:
     started: bool = False  # … and its controllee was started on the live files.
     stopped: bool = False  # It has ended since, and does not start again at once.
     since: Millis | None = None  # When the leadership began, on this machine's clock.
+    leaving: bool = False  # It resigns: a Flush will follow when the controllee has ended.
 
 
 @dataclass(frozen=True, slots=True)

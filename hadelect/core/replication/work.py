@@ -147,7 +147,8 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
     term, gap = state.provenance.term, state.provenance.gap
     onto = lines.line_to_continue(rules, state, term)
     empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
-    return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved)
+    last = state.role is Role.FLUSHING and gap is None
+    return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved, last)
 
 
 # --- A copy ---

@@ -1,0 +1,52 @@
+"""Linux's inotify, for directories. All functions raise OSError, also if no watch is left."""
+
+import ctypes
+import os
+import struct
+from collections.abc import Iterator
+
+MODIFY, ATTRIB, MOVED_FROM, MOVED_TO, CREATE, DELETE = 0x2, 0x4, 0x40, 0x80, 0x100, 0x200
+CLOSE_WRITE = 0x8  # Also the end of the last mapping of a file that is closed.
+OVERFLOW, IGNORED, IS_DIRECTORY = 0x4000, 0x8000, 0x4000_0000
+MOVED = MOVED_FROM | MOVED_TO
+
+_ONLY_DIRECTORIES = 0x0100_0000
+_MASK = MODIFY | ATTRIB | CLOSE_WRITE | MOVED | CREATE | DELETE | _ONLY_DIRECTORIES
+_HEAD = struct.Struct("iIII")  # Watch, what happened, cookie, length of the name.
+_AT_ONCE = 1 << 16  # Bytes.
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def create() -> int:
+    return _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+
+
+def watch(instance: int, directory: int) -> int:
+    """Watch an open directory. The watch stays with it when it is renamed."""
+    return _checked(_libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % directory, _MASK))
+
+
+def unwatch(instance: int, number: int) -> None:
+    _libc.inotify_rm_watch(instance, number)
+
+
+def events(instance: int) -> Iterator[tuple[int, int, bytes]]:
+    """All queued events: the watch, the mask, and the name in the watched directory."""
+    while True:
+        try:
+            data = os.read(instance, _AT_ONCE)
+        except BlockingIOError:
+            return
+        at = 0
+        while at < len(data):
+            number, mask, _, length = _HEAD.unpack_from(data, at)
+            at += _HEAD.size + length
+            yield number, mask, data[at - length : at].rstrip(b"\0")
+
+
+def _checked(answer: int) -> int:
+    if answer < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return answer

@@ -1,0 +1,64 @@
+"""What the snapshot after a scheduler's end must read. No scheduler runs while it does.
+
+To read 10,000 jobs takes seconds. But a process that ends closes its files, and inotify reports
+each one that was open for writing, also if it was mapped. That leaves:
+
+    events were lost        read all files
+    a hard link elsewhere   read the files that have several names
+    any other change        compare all entries by stat()
+
+The comparison also finds the links. It is made while the scheduler stops.
+"""
+
+import math
+import time
+
+from hadelect.replication.file_tree import EntryPath, Scan, View
+from hadelect.replication.store_parts import StoreParts
+from hadelect.replication.watches import is_small
+
+VALID_SECONDS = 60.0  # An older comparison is repeated.
+
+
+class LastWrites:
+    """Its methods raise OSError."""
+
+    def __init__(self, parts: StoreParts) -> None:
+        self._parts = parts
+        self._gaps = 0  # Watches.gaps when the content of all files was known last.
+        self._compared_at = -math.inf
+        self._linked: set[EntryPath] = set()
+
+    def gaps(self) -> int:
+        """Ask before all files are read or replaced, and pass it to all_known() afterwards."""
+        self._parts.watches.read()
+        return self._parts.watches.gaps
+
+    def all_known(self, gaps: int) -> None:
+        self._gaps = gaps
+
+    def compare(self) -> None:
+        """The next snapshot reads the entries that differ from the held version."""
+        if self._must_read_all():
+            return
+        parts, began = self._parts, time.monotonic()
+        side, number, linked = parts.catalog.live, parts.catalog.live_number, set[EntryPath]()
+        parts.reader.forget()
+        with parts.catalog.reading():
+            for index, root in enumerate(parts.roots):
+                scan = Scan(View(parts.reader.rows, number, side, index, root.live))
+                parts.watches.unseen.add([(index, found.path) for found in scan.everything()])
+                linked.update((index, path) for path in scan.linked)
+        self._compared_at, self._linked = began, linked
+
+    def are_known(self) -> bool:
+        """Whether an ordinary snapshot would now read all that may have changed."""
+        if time.monotonic() - self._compared_at > VALID_SECONDS:
+            self.compare()
+        self._parts.watches.unseen.add(self._linked)
+        self._compared_at = -math.inf
+        return not self._must_read_all()
+
+    def _must_read_all(self) -> bool:
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        return held is None or is_small(held.entries) or self.gaps() != self._gaps

@@ -1,0 +1,101 @@
+"""The snapshot after a scheduler's end reads little, and misses nothing."""
+
+import mmap
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.replication import file_tree, snapshot, watches
+from tests.replication.machines import Member, replicate, tree
+
+
+@pytest.fixture
+def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
+    """Its state counts as large, and no file as so recent that it is read anyway."""
+    monkeypatch.setattr(watches, "FEW", 0)
+    monkeypatch.setattr(file_tree, "RECENT_NS", 0)
+    member = Member(tmp_path / "leader")
+    member.spool.mkdir()
+    for name in ("db", "job.1", "job.2"):
+        (member.spool / name).write_bytes(b"0")
+    member.store.snapshot(member.line_of(1), exact=True)
+    member.store.survey_shadow(again=False)
+    yield member
+    member.store.close()
+
+
+def has_all(leader: Member) -> bool:
+    leader.store.last_snapshot(leader.line_of(1))
+    return tree(leader.path / ".spool.hadelect") == tree(leader.spool)
+
+
+def mapped(path: Path) -> mmap.mmap:
+    """Its page is dirty already, so no further write changes the file's time."""
+    with path.open("r+b") as file:
+        memory = mmap.mmap(file.fileno(), 0)
+    memory[:] = b"1"
+    return memory
+
+
+def test_only_what_was_written_is_read(leader: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    leader.store.compare_early()
+    (leader.spool / "db").write_bytes(b"1")
+    read, collect = set(), snapshot.Collector.collect
+
+    def noted(collector, found):
+        read.add(found.path)
+        return collect(collector, found)
+
+    monkeypatch.setattr(snapshot.Collector, "collect", noted)
+    monkeypatch.setattr(file_tree.Scan, "everything", lambda _: pytest.fail("all are compared"))
+    assert has_all(leader)
+    assert read == {b"db"}
+
+
+@pytest.mark.parametrize("name", ["spool/db", "other name"])
+def test_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
+    if name == "other name":
+        (leader.path / name).hardlink_to(leader.spool / "db")
+    with mapped(leader.path / name) as memory:
+        leader.store.snapshot(leader.line_of(1), exact=True)
+        leader.store.compare_early()
+        memory[:] = b"2"
+    assert has_all(leader)
+
+
+@pytest.mark.parametrize("early", [True, False])
+def test_a_write_through_a_link_that_is_gone(leader: Member, early: bool) -> None:
+    other = leader.path / "other name"
+    other.hardlink_to(leader.spool / "db")
+    other.write_bytes(b"11")
+    other.unlink()
+    if early:
+        leader.store.compare_early()
+    assert has_all(leader)
+
+
+def test_after_lost_events_all_files_are_read(leader: Member) -> None:
+    with mapped(leader.spool / "db") as memory:
+        leader.snap()
+        memory[:] = b"2"
+    leader.store.watches.restart()
+    leader.snap()
+    assert has_all(leader)
+
+
+def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> None:
+    """The move does not have that write. It is saved when the files are replaced."""
+    successor = Member(leader.path.with_name("successor"))
+    leader.store.compare_early()
+    os.link(leader.spool / "db", leader.path / "other name")
+    (leader.path / "other name").write_bytes(b"late")
+    leader.store.last_snapshot(leader.line_of(1))
+    replicate(leader, successor)
+    (successor.spool / "job.3").write_bytes(b"0")
+    successor.store.snapshot(successor.line_of(2))
+    replicate(successor, leader)
+    [copy] = leader.store.saved_copies()
+    assert (copy.path / "1.spool/db").read_bytes() == b"late"
+    successor.store.close()
