@@ -138,7 +138,7 @@ def timing(settings: Settings, config: Config) -> None:
             " differ by as much",
             f"write {config.margin:g} or more",
         )
-    if config.arbitration != "none" and lease < 1:
+    if config.arbitration != "none" and lease < 1 and not settings.is_default("HAD_LEASE_DURATION"):
         settings.warn(
             "HAD_LEASE_DURATION",
             "below 1 a busy host loses the lease without need",

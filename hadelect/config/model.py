@@ -247,4 +247,4 @@ def failover_bound(config: Config) -> float:
 
 def bound_of_lease(lease: float, arbitration: str) -> float:
     look = lease / 3 if arbitration == "lock" else 0.0
-    return lease + max(0.02, lease / 100) + ROUND_SECONDS + look
+    return lease + max(0.02, lease / 100) + min(ROUND_SECONDS, lease / 2) + look

@@ -95,11 +95,11 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_USE_PRIMARY", BOOLEAN, "false", "the first entry leads whenever it is alive and fit", change=LIVE, equal=True),
     Variable("HAD_PREEMPT_DELAY", SECONDS, "0", "how long a returned primary waits before it asks for the handover", 0, DAY, change=LIVE, equal=True),
     # Timing.
-    Variable("HAD_PRESET", WORD, "default", "fast: heartbeat 0.2 and lease 1, unless they are set", words=("default", "fast"), change=LIVE),
+    Variable("HAD_PRESET", WORD, "default", "fast: heartbeat 0.2 and lease 1; fastest: 0.05 and 0.28; each unless it is set", words=("default", "fast", "fastest"), change=LIVE),
     Variable("HAD_CONNECTION_TIMEOUT", SECONDS, "5", "upper bound for one connection attempt", 0.1, 600, change=LIVE, equal=True),
-    Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "between two Alive messages; default in mode lock: HTCondor's HA_POLL_PERIOD, if that is set", 0.01, 600, change=LIVE, equal=True),
+    Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "between two Alive messages; a sixth of the lease if that is too short for the default; default in mode lock: HTCondor's HA_POLL_PERIOD, if that is set", 0.01, 600, change=LIVE, equal=True),
     Variable("HAD_LEASE_DURATION", SECONDS, "3", "how long authority lasts after an acknowledged Alive, and the silence after which a leader is suspected; at least 4 heartbeats, in mode majority at most 15; default in mode lock: HTCondor's HA_LOCK_HOLD_TIME, if that is set", 0.1, 3600, change=LIVE, equal=True),
-    Variable("HAD_LEASE_MARGIN", SECONDS, "", "SIGKILL is due this long before authority ends; default: a sixth of the lease, at least 0.25; in modes majority and lock never below a sixth", 0.001, 1800, change=LIVE, equal=True),
+    Variable("HAD_LEASE_MARGIN", SECONDS, "", "SIGKILL is due this long before authority ends; default: a sixth of the lease, and at least 0.25 if the lease is above 0.5; in modes majority and lock never below a sixth", 0.001, 1800, change=LIVE, equal=True),
     # The controllee.
     Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "name of the controllee, <X> below", change=NEVER, equal=True),
     Variable("<X>", TEXT, "", "path of the controllee's program (default for NEGOTIATOR: $(SBIN)/condor_negotiator)", change=NEXT_START),
@@ -165,7 +165,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("REPLICATION_ARGS", ARGUMENTS, "", "-p PORT: the port of this member's replication daemon, which with its own addresses finds its entry"),
     Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "files and directories that are replicated as one, separated by commas or blanks; the same number in the same order on all members. In mode lock, without replication: a `disable` starts no scheduler where they and the lock are missing"),
     Variable("REPLICATION_INTERVAL", SECONDS, "300", "the whole state is compared this often at the latest, whatever inotify says", 1, DAY, change=LIVE, equal=True),
-    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long, within a second at the latest", 0, 60, change=LIVE),
+    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long; at the latest after five times that, or a second", 0, 60, change=LIVE),
     Variable("REPLICATION_MAX_LAG", SECONDS, "300", "how much older than the newest known the state may be that a winner starts on when the newest cannot be had; more needs `hadelect state accept --accept-loss`", 0, 7 * DAY, change=LIVE, equal=True),
     Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "how long a planned move waits for the successor to have the last version", 1, DAY, change=LIVE),
     Variable("REPLICATION_KEEP", COUNT, "10", "versions that are kept, for `hadelect state restore`: the newest, and older ones ever farther apart, up to more than a day old", 0, 1000, change=LIVE),
@@ -184,6 +184,7 @@ VARIABLES: tuple[Variable, ...] = (
 PRESETS: dict[str, dict[str, str]] = {
     "default": {},
     "fast": {"HAD_HEARTBEAT_INTERVAL": "0.2", "HAD_LEASE_DURATION": "1"},
+    "fastest": {"HAD_HEARTBEAT_INTERVAL": "0.05", "HAD_LEASE_DURATION": "0.28"},
 }
 
 # HTCondor's names that have no effect here and do no harm.

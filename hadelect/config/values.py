@@ -450,6 +450,10 @@ class Settings:
         """Whether somebody has written a value, even if it equals the default."""
         return self.macros.find(name) is not None
 
+    def is_default(self, name: str) -> bool:
+        """Whether the value is hadelect's own choice, by default or by a preset."""
+        return self._raw(name)[1] in (DEFAULT, PRESET)
+
     def undefined(self, name: str) -> tuple[str, ...]:
         """The names that a value refers to and nobody has defined."""
         try:
@@ -633,7 +637,7 @@ def _nearest(name: str, known: Iterable[str]) -> str:
 def margin(settings: Settings) -> float:
     """HAD_LEASE_MARGIN in force."""
     lease = settings.seconds("HAD_LEASE_DURATION")
-    return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25)
+    return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25 if lease > 0.5 else 0)
 
 
 def _controllee_name(text: str) -> str:
@@ -668,11 +672,13 @@ class Timing:
 
 
 def timing_written(settings: Settings) -> Timing:
-    return Timing(
-        settings.seconds("HAD_HEARTBEAT_INTERVAL"),
-        settings.seconds("HAD_LEASE_DURATION"),
-        margin(settings),
-    )
+    """A heartbeat that nobody has written is shortened if the lease cannot hold it."""
+    heartbeat = settings.seconds("HAD_HEARTBEAT_INTERVAL")
+    lease, its_margin = settings.seconds("HAD_LEASE_DURATION"), margin(settings)
+    fits = 4 * heartbeat <= lease and its_margin + 2 * heartbeat <= lease
+    if not fits and settings.is_default("HAD_HEARTBEAT_INTERVAL"):
+        heartbeat = round(lease / 6, 3)
+    return Timing(heartbeat, lease, its_margin)
 
 
 def timing_in_force(settings: Settings) -> Timing:

@@ -1,7 +1,7 @@
 """The candidate's side of an election, from the leader's timeout to victory or defeat.
 
-1. Silence that one member notices does not prove that the leader is dead. So a candidate asks the
-   leader once more (by datagrams and a new connection), then asks all; that binds nobody.
+1. Silence that one member notices does not prove that the leader is dead. So it asks the leader
+   while the lease runs out (by datagrams and a new connection), then asks all; that binds nobody.
 2. If the end of the leadership is proven, both steps are skipped: the voters are free at once.
 3. A member waits `stagger_ms` for each surviving senior (a member with higher priority that could
    lead), so split votes are rare.
@@ -29,6 +29,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries import (
     active_promise,
     credible,
+    leader_lives,
     next_own_term,
     obstacle,
     reached,
@@ -72,7 +73,7 @@ def on_leader_timeout(rules: Rules, state: Draft) -> None:
         because = f"no more word of {state.leader}, which only others heard"
     else:
         because = f"no Alive from {state.leader} for {(state.now - state.heard_at) / 1000:.1f} s"
-    schedule(rules, state, Candidacy(Phase.PROBE, Cause.SILENCE, because, silent))
+    schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.SILENCE, because, silent))
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
@@ -84,11 +85,9 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
         state.stand_at = next_look(rules, state)
         return
     state.wanted = state.stand_at = None
-    state.candidacy = replace(wanted, since=state.now)
+    state.candidacy = replace(wanted, since=state.now, insisted=0)
     change_role(rules, state, Role.ELECTION, wanted.cause, wanted.because)
     match wanted.phase:
-        case Phase.PROBE:
-            probe_leader(rules, state)
         case Phase.PREVOTE | Phase.FENCE:
             send_prevotes(rules, state)
         case Phase.VOTE:
@@ -112,34 +111,46 @@ def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, because: str) -
     start_candidacy(rules, state)
 
 
-# --- The phases: probe, pre-vote, vote ---
+# --- Probes: the silent leader is asked once more, just before we would replace it ---
+#
+# Example: its last Alive came at 0 s, and the lease is 3 s. It is asked at 2.85, 2.90 and 2.95 s.
 
 
-def probe_leader(rules: Rules, state: Draft) -> None:
-    """Ask the silent leader once more. After the last unanswered probe, ask all."""
-    candidacy = state.candidacy
-    assert candidacy is not None
-    assert candidacy.silent is not None
-    if candidacy.probes >= rules.probe_count:
-        send_prevotes(rules, state)
-        return
-    state.candidacy = replace(candidacy, probes=candidacy.probes + 1)
-    state.do(SendDatagram(candidacy.silent.leader, Probe(candidacy.silent.term, state.now)))
+def probes_end(state: State) -> Millis | None:
+    """When we stop waiting for the leader, or fence it again; None = there is nobody to ask."""
+    if state.leader is None:
+        return None
+    if leader_lives(state, state.now):
+        return state.patience_until
+    return state.stand_at if state.wanted and state.wanted.fence_failures else None
+
+
+def probe_due(rules: Rules, state: State) -> Millis:
+    end = probes_end(state)
+    if end is None:
+        return NEVER
+    due = Millis(max(end - rules.probing_ms, state.probed_at + rules.probe_gap_ms))
+    return due if due < end else NEVER
+
+
+def probe_if_due(rules: Rules, state: Draft) -> None:
+    if state.leader is not None and state.now >= probe_due(rules, state):
+        state.probed_at = state.now
+        state.do(SendDatagram(state.leader, Probe(state.term, state.now)))
 
 
 def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) -> None:
-    """The silent leader answers. If it still leads, wait for it again; if not, ask all."""
-    candidacy = state.candidacy
-    if candidacy is None or candidacy.phase is not Phase.PROBE or candidacy.silent is None:
+    """The silent leader still leads: wait for it again."""
+    if state.role is not Role.PASSIVE or (sender, reply.leads) != (state.leader, state.term):
         return
-    if candidacy.silent.leader != sender or not candidacy.since <= reply.sent_at <= state.now:
-        return  # Not from that leader, or not an answer to our probes.
-    if reply.leads != candidacy.silent.term:
-        send_prevotes(rules, state)
-        return
+    if not max(state.heard_at, state.now - rules.probing_ms - 1) < reply.sent_at <= state.probed_at:
+        return  # Not an answer to our last probes.
     state.heard_at, state.stalled_ms = state.now, Millis(0)
     wait_again(state, Millis(state.now + rules.lease_ms))
-    to_passive(rules, state, Cause.FOLLOWS, f"{sender} answers a probe: it is alive")
+    state.tell(f"{sender} answers a probe: it is alive")
+
+
+# --- The phases: pre-vote and vote ---
 
 
 def send_prevotes(rules: Rules, state: Draft) -> None:
@@ -148,9 +159,8 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
     assert candidacy is not None
     standing = standing_of(rules, state, state.now)
     state.send(rules.peers, PreVote(state.now, candidacy.silent, candidacy.proof, standing))
-    state.candidacy = replace(
-        candidacy, phase=Phase.PREVOTE, since=state.now, grants=(rules.me,), refusals=()
-    )
+    asked = replace(candidacy, phase=Phase.PREVOTE, since=state.now)
+    state.candidacy = replace(asked, grants=(rules.me,), refusals=())
     count(rules, state, over=False)
 
 
@@ -328,6 +338,7 @@ def count_without(rules: Rules, state: Draft) -> None:
 def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     """Too few grants. A pre-vote bound nobody: ask again. After a vote, free the voters first."""
     if candidacy.phase is Phase.PREVOTE and not obstacle(rules, state, state.now):
+        state.candidacy = replace(candidacy, insisted=min(candidacy.insisted + 1, DOUBLINGS))
         send_prevotes(rules, state)
         return
     refused = ", ".join(f"{name} {refusal.value}" for name, refusal in candidacy.refusals)
@@ -354,9 +365,7 @@ def tick_election(rules: Rules, state: Draft) -> None:
     assert candidacy is not None
     if state.now < next_instant(rules, candidacy):
         return
-    if candidacy.phase is Phase.PROBE:
-        probe_leader(rules, state)
-    elif state.now < round_end(rules, candidacy):
+    if state.now < round_end(rules, candidacy):
         resend_to_refusers(state, candidacy)
     else:
         count(rules, state, over=True)
@@ -372,6 +381,7 @@ def tick_election(rules: Rules, state: Draft) -> None:
 
 NOT_VOTING = frozenset((VoteDenial.MUTE, VoteDenial.BLANK, VoteDenial.NO_STORE))
 OVERTAKEN_MS = 20
+DOUBLINGS = 5  # Of OVERTAKEN_MS: then it is longer than a round.
 
 
 def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) -> bool:
@@ -437,9 +447,7 @@ def bound_to_others(candidacy: Candidacy) -> tuple[Name, ...]:
 
 
 def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
-    """When to wake up: for the next probe, at the end of the round, or to ask refusers again."""
-    if candidacy.phase is Phase.PROBE:
-        return Millis(candidacy.since + candidacy.probes * rules.probe_gap_ms)
+    """When to wake up: at the end of the round, or to ask refusers again."""
     if candidacy.phase is Phase.FENCE:
         return NEVER
     ends = round_end(rules, candidacy)
@@ -450,7 +458,8 @@ def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
 
 def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
     """When to ask again. Members that are only mute will vote soon, so ask them sooner. Ask even
-    sooner if one hears a leader: our question may have overtaken its Resign. But always leave the
+    sooner if one hears a leader: our question may have overtaken its Resign. So, too, if a
+    promise is in the way: that to a silent leader ends a moment after ours. But always leave the
     others enough time to answer.
     """
     refusals = {refusal for _, refusal in candidacy.refusals}
@@ -459,4 +468,13 @@ def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
         wait = Millis(OVERTAKEN_MS)
     elif candidacy.phase is Phase.PREVOTE and refusals and refusals <= NOT_VOTING:
         wait = rules.stagger_ms
+    elif candidacy.phase is Phase.PREVOTE and waits_for_promises(rules, candidacy):
+        wait = Millis(min(wait, OVERTAKEN_MS << candidacy.insisted))
     return Millis(candidacy.since + max(wait, candidacy.trip_ms + OVERTAKEN_MS))
+
+
+def waits_for_promises(rules: Rules, candidacy: Candidacy) -> bool:
+    """Whether only promises keep it from replacing a silent leader."""
+    only = {refusal for _, refusal in candidacy.refusals} - NOT_VOTING == {VoteDenial.PROMISED}
+    lacks_votes = not (rules.counts_votes and rules.has_majority(candidacy.grants))
+    return candidacy.silent is not None and only and lacks_votes

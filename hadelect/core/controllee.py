@@ -487,7 +487,7 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
     state.hooks = replace(state.hooks, failed=(CommandKind.FENCE, ran.id))
     state.tell(words, warning=True)
     to_passive(rules, state, Cause.LOST_ELECTION, words)
-    again = replace(asking, phase=Phase.PROBE, probes=0, fence_id=0, fence_failures=failures)
+    again = replace(asking, phase=Phase.PREVOTE, fence_id=0, fence_failures=failures)
     candidate.schedule(rules, state, again, wait)
 
 

@@ -225,6 +225,9 @@ def waiting(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield hindrance(
             Topic.LEADER_LIVES, leader=state.leader, lease_seconds=lease, left_seconds=left
         )
+        if (asking_ms := state.probed_at - (state.patience_until - rules.probing_ms)) >= 0:
+            count = min(rules.probe_count, asking_ms // rules.probe_gap_ms + 1)
+            yield reason(Topic.PROBES, leader=state.leader, count=count, of=rules.probe_count)
         if state.stalled_ms:
             yield reason(Topic.PATIENCE_EXTENDED, stall_seconds=seconds(state.stalled_ms))
     elif state.wanted is not None and state.stand_at is not None:
@@ -236,10 +239,6 @@ def waiting(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 def candidate_lines(rules: Rules, state: State, candidacy: Candidacy) -> Iterator[Reason]:
     match candidacy.phase:
-        case Phase.PROBE:
-            silent = candidacy.silent.leader if candidacy.silent else ""
-            yield reason(Topic.PROBES, leader=silent, count=candidacy.probes, of=rules.probe_count)
-            return
         case Phase.FENCE:
             silent = candidacy.silent.leader if candidacy.silent else ""
             yield hindrance(Topic.FENCES, leader=silent)

@@ -331,8 +331,8 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         return
     match message:
         case Probe(_, sent_at):
-            leads = state.term if state.role is Role.LEADER else NO_TERM
-            state.do(SendDatagram(sender, ProbeReply(sent_at, leads)))
+            goes_on = state.leading is not None and state.now < state.leading.deadline
+            state.do(SendDatagram(sender, ProbeReply(sent_at, state.term if goes_on else NO_TERM)))
         case ProbeReply():
             candidate.on_probe_reply(rules, state, sender, message)
         case Goodbye():
@@ -535,7 +535,9 @@ def report_length(rules: Rules, state: State) -> int:
 def tick_passive(rules: Rules, state: Draft) -> None:
     if rules.never_leads:
         hold.tick(rules, state)
-    elif leader_lives(state, state.now):
+        return
+    candidate.probe_if_due(rules, state)
+    if leader_lives(state, state.now):
         ask_for_place(rules, state)
     else:
         if state.wanted is None and patience_is_over(rules, state):
@@ -637,11 +639,12 @@ def role_instants(rules: Rules, state: State) -> list[Millis]:
 def passive_instants(rules: Rules, state: State) -> list[Millis]:
     if rules.never_leads:
         return []
+    probe = candidate.probe_due(rules, state)
     if leader_lives(state, state.now):
-        instants = [state.patience_until]
+        instants = [state.patience_until, probe]
         return instants if state.ask_at is None else [*instants, state.ask_at]
     if state.stand_at is not None:
-        return [state.stand_at]
+        return [state.stand_at, probe]
     return [listens_until(rules, state)]
 
 

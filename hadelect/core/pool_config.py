@@ -55,6 +55,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
     promise_length,
+    with_short_waits,
 )
 
 # --- The rules of a member: its own file, with the agreed lists and lease ---
@@ -121,9 +122,8 @@ def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
         return rules
     margin = min(max(rules.margin_ms, lease_ms // 6), lease_ms // 2)
     heartbeat = min(rules.heartbeat_ms, (lease_ms - margin) // 5)  # As the defaults have it.
-    return replace(
-        rules, lease_ms=lease_ms, margin_ms=Millis(margin), heartbeat_ms=Millis(heartbeat)
-    )
+    timed = replace(rules, margin_ms=Millis(margin), heartbeat_ms=Millis(heartbeat))
+    return with_short_waits(replace(timed, lease_ms=lease_ms))
 
 
 def settings_of(rules: Rules) -> PoolSettings:

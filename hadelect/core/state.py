@@ -73,7 +73,6 @@ class Known:
 class Phase(Enum):
     """The phase of a candidacy; the role is ELECTION in all of them."""
 
-    PROBE = "probe"  # Ask the silent leader once more.
     PREVOTE = "prevote"  # Ask all; this binds nobody.
     FENCE = "fence"  # Have the silent leader fenced, then ask all again.
     VOTE = "vote"  # Ask for votes.
@@ -90,7 +89,6 @@ class Candidacy:
     proof: DeathProof | None = None  # Or the secret that freed its voters.
     named: bool = False  # That leader named us as its successor.
     since: Millis = Millis(0)  # When this phase began; identifies the round.
-    probes: int = 0
     trip_ms: Millis = Millis(0)  # The longest time that a late answer to an earlier question took.
     fence_id: int = 0  # FENCE only: the command that we wait for.
     fence_failures: int = 0
@@ -98,7 +96,7 @@ class Candidacy:
     serial: int = 0  # VOTE only: the record with our own vote.
     claimed_at: Millis = Millis(0)  # VOTE only: when this term was first claimed.
     lease_ms: Millis = Millis(0)  # VOTE only: the lease in the present request.
-    insisted: int = 0  # VOTE only: repeats of the request; see `resend_to_refusers`.
+    insisted: int = 0  # Repeats of the question: each waits twice as long as the last.
     grants: tuple[Name, ...] = ()
     refusals: tuple[tuple[Name, VoteDenial], ...] = ()
 
@@ -261,6 +259,7 @@ class State(Frozen):
     leader: Name | None = None
     heard_at: Millis = LONG_AGO  # When we heard the leader's last Alive.
     told_at: Millis = LONG_AGO  # When others last heard the leader, as they report.
+    probed_at: Millis = LONG_AGO  # When we last asked a silent leader.
     lease_ms: Millis = Millis(0)  # The lease of the leader that it follows.
     stalled_ms: Millis = Millis(0)  # The time added to `patience_until` in this silence.
     promise: Promise | None = None

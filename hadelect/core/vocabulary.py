@@ -9,7 +9,7 @@ from enum import Enum
 from functools import cached_property
 from typing import NewType
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import dataclass, replace
 
 Name = NewType("Name", str)  # A member's name: its HAD_LIST entry, e.g. "cm1:51450".
 Term = NewType("Term", int)  # The number of one leadership: the fencing token.
@@ -234,7 +234,7 @@ class Rules:
     replicates: bool = False  # A replication daemon beside each member copies the state.
     max_lag_ms: Millis = Millis(300_000)  # No planned handover to a member with an older copy.
 
-    # Fixed by the protocol (docs/developer/election-timing.md), not configurable.
+    # Not configurable (docs/developer/election-timing.md). with_short_waits() fits them to a lease.
     round_ms: Millis = Millis(500)  # One election round: what an objection or a silent voter costs.
     stagger_ms: Millis = Millis(150)  # How long a member waits for each surviving senior.
     probe_gap_ms: Millis = Millis(50)  # Between two probes to a silent leader.
@@ -325,6 +325,13 @@ class Rules:
         return Millis(max(self.heartbeat_ms, self.lease_ms // 3))
 
     @cached_property
+    def probing_ms(self) -> Millis:
+        """For so long a silent leader is asked. It is less than the least margin, a sixth of the
+        lease: a probe replaces the connection, which must not cost a leader its last chance.
+        """
+        return Millis(self.probe_count * self.probe_gap_ms)
+
+    @cached_property
     def greet_ms(self) -> Millis:
         """In this time after its start, a member is called by those that miss it: they dial again
         after a heartbeat at most.
@@ -361,6 +368,18 @@ class Rules:
         """HTCondor's HadSelfID: N-1 for the first entry; None for a witness."""
         members = self.identity.members
         return len(members) - 1 - members.index(name) if name in members else None
+
+
+def with_short_waits(rules: Rules) -> Rules:
+    """Below a lease of 1 s, the waits of an election shrink with it."""
+    lease_ms = rules.lease_ms
+    return replace(
+        rules,
+        round_ms=Millis(min(rules.round_ms, lease_ms // 2)),
+        successor_ms=Millis(min(rules.successor_ms, lease_ms * 3 // 10)),
+        stagger_ms=Millis(min(rules.stagger_ms, lease_ms * 3 // 20)),
+        probe_gap_ms=Millis(min(rules.probe_gap_ms, lease_ms // 20)),
+    )
 
 
 def promise_length(lease_ms: Millis) -> Millis:

@@ -42,9 +42,11 @@ from hadelect.core.vocabulary import (
 
 
 def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None:
+    """A leader that fell silent and is back does not object: it returns as a standby."""
     note_candidate(state, sender, asked.proof)
     refusal = grant_refusal(rules, state, sender, asked.proof)
-    objects = refusal is None and may_object_to(rules, state, sender)
+    was_silent = asked.silent is not None and asked.silent.leader == rules.me
+    objects = refusal is None and not was_silent and may_object_to(rules, state, sender)
     if objects:
         refusal = VoteDenial.HIGHER_PRIORITY
         state.objected = True

@@ -20,7 +20,7 @@ from hadelect.runtime.clock import boottime_ms
 
 # --- When a snapshot is due ---
 #
-# A snapshot is due after REPLICATION_SETTLE without a write, or MAX_DELAY after the first write,
+# A snapshot is due after REPLICATION_SETTLE without a write, or a while after the first write,
 # but not during the pause after the last snapshot (PAUSE_FACTOR). The first write after a look or a
 # snapshot began is reported at once: from then on a crash loses something. Our own switch of the
 # files does not count as a write.
@@ -29,7 +29,8 @@ from hadelect.runtime.clock import boottime_ms
 # looks for all other writes, and only then the policy hears Checked.
 
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
-MAX_DELAY = 1.0  # Seconds from the first write to a snapshot, at the latest.
+MAX_SETTLES = 5  # Under steady writes a snapshot waits for so many times REPLICATION_SETTLE, …
+MAX_DELAY = 1.0  # … and so many seconds at most.
 PAUSE_FACTOR = 4  # The pause after a snapshot, as a multiple of its duration.
 MAX_PAUSE = 5.0  # Seconds. Limited, because small snapshots usually follow a large one.
 CHECK_SECONDS = 0.5  # Between two checks while a scheduler may run.
@@ -92,17 +93,18 @@ class SnapshotTrigger:
         if self._timer is None:
             self._arm()
 
-    def _arm(self) -> None:
+    def _due(self) -> float:
         assert self._first_at is not None
-        due = min(self._last_at + self._settle(), self._first_at + MAX_DELAY)
-        self._timer = self._loop.call_at(max(due, self._not_before), self._on_timer)
+        settle = self._settle()
+        latest = self._first_at + min(MAX_SETTLES * settle, MAX_DELAY)
+        return max(min(self._last_at + settle, latest), self._not_before)
+
+    def _arm(self) -> None:
+        self._timer = self._loop.call_at(self._due(), self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
-        assert self._first_at is not None
-        now = self._loop.time()
-        quiet = now >= self._last_at + self._settle()
-        if now < self._not_before or not (quiet or now >= self._first_at + MAX_DELAY):
+        if self._loop.time() < self._due():
             self._arm()
             return
         self._first_at = None

@@ -20,6 +20,7 @@ from hadelect.core.vocabulary import (
     Name,
     PoolSettings,
     Rules,
+    with_short_waits,
 )
 from hadelect.runtime.memory import Voters, voters_of
 from hadelect.runtime.store import LAST_SECONDS, Store, StoreError
@@ -157,7 +158,7 @@ def rules_of(
     if not members:
         members = tuple(Name(address.name) for address in config.members)
         witnesses = tuple(Name(address.name) for address in config.witnesses)
-    return Rules(
+    rules = Rules(
         me=Name(config.me.name),
         identity=Identity(
             pool=config.pool,
@@ -182,6 +183,7 @@ def rules_of(
         replicates=config.replication is not None,
         max_lag_ms=millis(config.replication.max_lag if config.replication else config.max_lag),
     )
+    return with_short_waits(rules)
 
 
 _SALT = secrets.token_bytes(16)  # Per process: a recorded digest does not help to guess.

@@ -165,7 +165,8 @@ def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
 
 def patience_ms(config: Config) -> int:
     """How long supervisor and init may take to acknowledge a command."""
-    return int(max(config.margin * 1000 / 2, config.lease * 1000 / 4))
+    before_deadline = config.lease - config.margin - config.heartbeat
+    return int(1000 * max(config.margin / 2, config.lease / 4, min(0.25, before_deadline)))
 
 
 def _ending(controllee: ControlleeSpec) -> Body:

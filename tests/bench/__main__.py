@@ -21,6 +21,7 @@ from tests.bench import (
     bench_failover,
     bench_growth,
     bench_idle,
+    bench_queue,
     bench_replication,
     bench_sim,
     bench_supervisor,
@@ -47,10 +48,12 @@ class Effort:
     against: Commit | None = None
     idle: float = 45.0  # Seconds, in each mode.
     busy: float = 60.0  # Seconds.
+    calm: float = 1800.0  # Seconds with the preset fastest.
     growth: float = 20.0  # Idle seconds at each size.
     rounds: int = 30  # Failovers at each size, and under watchers.
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
     state: bench_replication.Amount = bench_replication.Amount()
+    queue: bench_queue.Amount = bench_queue.Amount()
 
 
 QUICK = Effort(
@@ -58,12 +61,14 @@ QUICK = Effort(
     long=2,
     idle=10.0,
     busy=10.0,
+    calm=30.0,
     growth=5.0,
     rounds=2,
     days=(2, 40),
     state=bench_replication.Amount(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
     ),
+    queue=bench_queue.Amount(jobs=(1000, 10_000), changes=10, stream_seconds=10, moves=2),
 )
 
 
@@ -90,6 +95,10 @@ def idle(effort: Effort, found: Found) -> None:
 
 def busy(effort: Effort, found: Found) -> None:
     found.rows += bench_busy.measure(effort.busy)
+
+
+def calm(effort: Effort, found: Found) -> None:
+    found.rows += bench_busy.measure_fastest(effort.calm)
 
 
 def floor(effort: Effort, found: Found) -> None:
@@ -119,6 +128,10 @@ def replication(effort: Effort, found: Found) -> None:
     found.rows += bench_replication.measure(effort.state)
 
 
+def queue(effort: Effort, found: Found) -> None:
+    found.rows += bench_queue.measure(effort.queue)
+
+
 def configuration(effort: Effort, found: Found) -> None:
     found.rows += bench_config.measure(effort.trials)
 
@@ -137,10 +150,13 @@ PARTS: tuple[Part, ...] = (
     watchers,
     busy,
     replication,
+    queue,
     configuration,
     simulator,
-    floor,  # Only if asked for: it is part of the contest.
+    floor,
+    calm,
 )
+ONLY_IF_ASKED = (floor, calm)  # The floor is part of the contest; calm takes half an hour.
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -165,7 +181,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _measure(given: Sequence[str], asked: argparse.Namespace, effort: Effort) -> int:
     start_line, found = (os.getloadavg(), time.monotonic()), Found()
     for part in PARTS:
-        if part.__name__ in asked.only if asked.only else part is not floor:
+        if part.__name__ in asked.only if asked.only else part not in ONLY_IF_ASKED:
             timed(part, effort, found)
             if asked.json is not None:  # After every part: a run is long.
                 results.write(_results(given, start_line, found), asked.json)

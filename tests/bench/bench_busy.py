@@ -18,3 +18,15 @@ def measure(seconds: float) -> list[Row]:
     weather = f"{BAD.loss:.0%} loss, {BAD.jitter * 1e3:.0f} ms of jitter"
     title = f"false failovers in {seconds:.0f} s, cores saturated, {weather}"
     return [row(title, "", [len(moved)], ZERO)]
+
+
+def measure_fastest(seconds: float) -> list[Row]:
+    """The same for the preset fastest, on a network that loses nothing."""
+    with running(Pool("majority", preset="fastest", more=AS_SHIPPED)) as lab:
+        before = lab.ran()
+        with saturated():
+            time.sleep(seconds)
+        moved = {run.pid for run in lab.journal.runs()} - {before.pid}
+        lab.never_two()
+    title = f"preset fastest: false failovers in {seconds:.0f} s, cores saturated"
+    return [row(title, "", [len(moved)], ZERO)]

@@ -10,8 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from tests.bench.blows import PLANNED, REVERSIBLE, Blow, Trial
 from tests.bench.contest import COMMIT, FLOOR, counterpart
 from tests.bench.table import NOTHING, ZERO, Goal, Row, ratio, row
-
-LEASE_MS = 3000
+from tests.e2e.lab import Pool
 
 
 def goal(system: str, blow: Blow) -> Goal:
@@ -24,7 +23,7 @@ def goal(system: str, blow: Blow) -> Goal:
         return Goal(median=10)
     if blow in {Blow.SUPERVISOR, Blow.INIT}:
         return Goal(median=100)
-    return Goal(median=1200 if system.endswith("fast") else LEASE_MS * 1.01 + 500)
+    return Goal(median=round(Pool(preset=system.partition(", ")[2]).lease * 1010 + 25))
 
 
 def overlap_goal(system: str, blow: Blow) -> Goal:

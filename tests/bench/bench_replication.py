@@ -70,12 +70,11 @@ def measure(amount: Amount) -> list[Row]:
 
 
 def _rows(amount: Amount, found: Found) -> list[Row]:
-    share = 100 * found.by_rsync[0] / found.first
     large, small = f"replication: {amount.size} MiB", f"replication: {amount.files} small files"
     first, append, many = found.by_rsync
     return [
         row(f"{large}, first copy -> live there", "s", [found.first]),
-        row("  share of rsync's speed", "%", [share], Goal(least=60)),
+        row("  against rsync", "x", [found.first / first], Goal(median=1.3)),
         row("  since its first byte came", "s", [found.travelled]),
         row("  rsync and sync", "s", [first]),
         row("  cp and sync, on one disk", "s", [found.by_cp[0]]),
@@ -83,6 +82,7 @@ def _rows(amount: Amount, found: Found) -> list[Row]:
         row("  sent", "MiB", found.sent, Goal(median=1.1)),
         row("  rsync and sync", "ms", [append * 1e3]),
         row(f"{small} -> live there", "s", [found.many]),
+        row("  against rsync", "x", [found.many / many], Goal(median=4)),
         row("  rsync and sync", "s", [many]),
         row("  cp and sync, on one disk", "s", [found.by_cp[1]]),
         row(f"replication: {amount.jobs} jobs, one of 20 more a second -> live", "ms", found.busy),
@@ -100,8 +100,8 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     leader, standby, witness = lab.hosts
     for host in lab.hosts:
         (host.home / "spool").mkdir()
-        host.configure({**lab.settings(host), **replicating(lab.hosts[:2], _state(host))})
-    _large(_state(leader) / "first", amount.size // SMALLER)
+        host.configure({**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))})
+    _large(state_of(leader) / "first", amount.size // SMALLER)
     _large(leader.home / "spool" / "made" / "large", amount.size)
     os.sync()
     leader.start_replication()
@@ -110,24 +110,24 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     until(lambda: _version(leader), PATIENCE, leader.tail)
     standby.start_replication()
     lab.start(standby)
-    _await(_state(standby) / "first", amount.size // SMALLER * MIB)
+    _await(state_of(standby) / "first", amount.size // SMALLER * MIB)
     lab.settled(within=SETTLING)
-    found.small_memory += [_peak(host) for host in (leader, standby)]
+    found.small_memory += [peak_mb(host) for host in (leader, standby)]
     warmth = Warmth(2 * amount.size)
     warmth.give()
-    (leader.home / "spool" / "made" / "large").rename(_state(leader) / "large")
+    (leader.home / "spool" / "made" / "large").rename(state_of(leader) / "large")
     _first_copy(standby, Path("large"), found)
     for _ in range(amount.appends):
         _append(leader, standby, found)
     _many(leader, standby, amount, found)
     _copy_on(leader, standby, amount, found)
-    found.memory += [_peak(host) for host in (leader, standby)]
+    found.memory += [peak_mb(host) for host in (leader, standby)]
     _busy(leader, standby, amount, found)
     with _rsync_daemon(leader):
         _compare(leader, standby, found)
 
 
-def _state(host: Host) -> Path:
+def state_of(host: Host) -> Path:
     return host.home / "spool" / "state"
 
 
@@ -169,7 +169,7 @@ class Warmth:
 def _first_copy(standby: Host, name: Path, found: Found) -> None:
     """From the moment in which the file is there on the leader to that in which it is live here."""
     began = time.monotonic()
-    shadow, live = standby.home / "spool" / ".state.hadelect" / name, _state(standby) / name
+    shadow, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
     until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
     came = time.monotonic()
     _await(live, found.size * MIB)
@@ -186,12 +186,12 @@ def _await(live: Path, size: int) -> None:
 
 def _append(leader: Host, standby: Host, found: Found) -> None:
     time.sleep(2.0)  # What the last one cost is paid for, and the standby's copies are alike.
-    path = _state(leader) / "large"
+    path = state_of(leader) / "large"
     before = standby.metric("hadelect_replica_bytes_total", direction="in")
     with path.open("ab") as file:
         file.write(os.urandom(MIB))
     written = time.monotonic()
-    _await(_state(standby) / "large", path.stat().st_size)
+    _await(state_of(standby) / "large", path.stat().st_size)
     found.appended.append((time.monotonic() - written) * 1e3 - SETTLE_MS)
     time.sleep(1.5)  # Its HAD hears every second what its daemon counted.
     after = standby.metric("hadelect_replica_bytes_total", direction="in")
@@ -206,10 +206,10 @@ def _many(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
             (made / str(number // 1000)).mkdir(parents=True)
         (made / str(number // 1000) / str(number)).write_bytes(b"job %d\n" % number)
     os.sync()
-    made.rename(_state(leader) / "small")
+    made.rename(state_of(leader) / "small")
     began = time.monotonic()
     last = amount.files - 1
-    _await(_state(standby) / "small" / str(last // 1000) / str(last), len(f"job {last}\n"))
+    _await(state_of(standby) / "small" / str(last // 1000) / str(last), len(f"job {last}\n"))
     found.many = time.monotonic() - began
 
 
@@ -221,8 +221,8 @@ def _copy_on(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
         for number in itertools.count():
             made = leader.home / "spool" / "made" / "again"
             _large(made, size + number % 2)
-            made.rename(_state(leader) / "again")
-            _await(_state(standby) / "again", (size + number % 2) * MIB)
+            made.rename(state_of(leader) / "again")
+            _await(state_of(standby) / "again", (size + number % 2) * MIB)
             if time.monotonic() >= until_:
                 break
         ended = time.time_ns()
@@ -233,18 +233,18 @@ def _copy_on(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
 def _busy(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
     """Jobs are submitted to a spool that has many, beside a log; how long until one is there."""
     for number in range(amount.jobs):
-        _submit(_state(leader), number)
-    _await(_job(_state(standby), amount.jobs - 1), len(JOB))
+        submit(state_of(leader), number)
+    _await(job_script(state_of(standby), amount.jobs - 1), len(JOB))
     due = time.monotonic()
-    with (_state(leader) / "log").open("ab", buffering=0) as log:
+    with (state_of(leader) / "log").open("ab", buffering=0) as log:
         waiting: dict[int, float] = {}
         for turn in itertools.count():
             if turn % (LINES // SUBMISSIONS) == 0 and turn < amount.busy * LINES:
                 number = amount.jobs + turn * SUBMISSIONS // LINES
-                _submit(_state(leader), number)
+                submit(state_of(leader), number)
                 waiting[number] = time.monotonic()
             log.write(b"%09d of the log\n" % turn)
-            for number in [one for one in waiting if _job(_state(standby), one).exists()]:
+            for number in [one for one in waiting if job_script(state_of(standby), one).exists()]:
                 found.busy.append((time.monotonic() - waiting.pop(number)) * 1e3)
             if turn >= amount.busy * LINES and not waiting:
                 return
@@ -253,18 +253,18 @@ def _busy(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
             time.sleep(max(0.0, due - time.monotonic()))
 
 
-def _job(state: Path, number: int) -> Path:
+def job_script(state: Path, number: int) -> Path:
     return state / f"hash.{number % 10}" / f"job.{number}" / "script"
 
 
-def _submit(state: Path, number: int) -> None:
-    script = _job(state, number)
+def submit(state: Path, number: int) -> None:
+    script = job_script(state, number)
     script.parent.mkdir(parents=True)
     (script.parent / "environment").write_bytes(JOB)
     script.write_bytes(JOB)
 
 
-def _peak(host: Host) -> float:
+def peak_mb(host: Host) -> float:
     """Of its replication daemon, in MB."""
     assert host.replication is not None
     said = Path(f"/proc/{host.replication.pid}/status").read_text()
@@ -301,7 +301,7 @@ def _compare(leader: Host, standby: Host, found: Found) -> None:
         os.sync()
 
     def cp(name: str) -> None:
-        words = ("cp", "-a", str(_state(leader) / name), str(copy / f"{name}.cp"))
+        words = ("cp", "-a", str(state_of(leader) / name), str(copy / f"{name}.cp"))
         subprocess.run(words, check=True)
         os.sync()
 
@@ -311,7 +311,7 @@ def _compare(leader: Host, standby: Host, found: Found) -> None:
     found.by_rsync.append(_timed(lambda: rsync("large")))
     Warmth(found.size).give()
     found.by_cp.append(_timed(lambda: cp("large")))
-    with (_state(leader) / "large").open("ab") as file:
+    with (state_of(leader) / "large").open("ab") as file:
         file.write(os.urandom(MIB))
     found.by_rsync.append(_timed(lambda: rsync("large")))
     found.by_rsync.append(_timed(lambda: rsync("small")))

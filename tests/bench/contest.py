@@ -5,6 +5,7 @@ Law 2: a trial that fails is said and counted, and costs this trial only.
 """
 
 import contextlib
+import itertools
 import math
 import multiprocessing
 import sys
@@ -32,6 +33,7 @@ from tests.bench.system_lock_file import LockFile
 FLOOR = "floor"
 COMMIT = "commit "  # The systems of another commit are called "commit 438c4c2 majority".
 MODES = ("none", "majority")
+PRESETS = ("fast", "fastest")
 HOLD = 1.0  # For so long what went wrong may go on before we end it, in s.
 SAY_EVERY = 60.0
 CALM = 0.3  # The same where nothing was frozen or cut: a second scheduler would show by then.
@@ -62,8 +64,8 @@ def systems(against: Commit | None = None) -> dict[str, Build]:
     found: dict[str, Build] = {}
     for mode in MODES:
         found[f"hadelect {mode}"] = partial(Hadelect, pool=shipped(mode))
-    for mode in MODES:
-        found[f"hadelect {mode}, fast"] = partial(Hadelect, pool=shipped(mode, "fast"))
+    for preset, mode in itertools.product(PRESETS, MODES):
+        found[f"hadelect {mode}, {preset}"] = partial(Hadelect, pool=shipped(mode, preset))
     if against is not None:
         for mode in MODES:
             build = partial(Hadelect, pool=shipped(mode), code=against.code)
@@ -86,7 +88,7 @@ def plan(system: str, trials: int, long: int) -> Plan:
     if system.startswith(COMMIT):
         return {Blow.DAEMON: trials, Blow.TERM: trials, Blow.HANDOVER: trials, Blow.CUT: long}
     if system.startswith("hadelect"):
-        if system.endswith("fast"):
+        if system.endswith(PRESETS):
             return {Blow.CUT: trials}
         slow = {Blow.DAEMON_AND_SUPERVISOR, Blow.NODE, *REVERSIBLE}
         return {blow: long if blow in slow else trials for blow in Blow}

@@ -33,7 +33,7 @@ METHOD = """## How it is measured
 
 Commands and options: [testing.md](testing.md#benches).
 
-- Where only silence shows the fault, the goal is the lease + 1 % + 500 ms (*fast*: 1.2 s). A real
+- Where only silence shows the fault, the goal is the lease + 1 % + 25 ms. A real
   scheduler adds the time that it needs to stop and to start.
 - Every host is a network namespace, and every system has a bridge of its own. All systems run side
   by side and take their blows in a random order, so a busy minute of the machine hits all of them.
@@ -47,9 +47,9 @@ Commands and options: [testing.md](testing.md#benches).
   the host's cable is taken off the bridge; carrier stays up, and no process is told. *frozen*:
   SIGSTOP, until 1.3 s after the take-over at the latest. *daemon killed*: for keepalived both its
   processes, for the lock file the loop that holds the lock.
-- hadelect runs with its default timing (heartbeat 0.5 s, lease 3 s), or with the preset *fast*
-  (0.2 s, 1 s), and without TLS. HAD_RESTART_LIMIT and HAD_RESTART_WINDOW are changed, because the
-  bench kills the init again and again.
+- hadelect runs with its default timing (heartbeat 0.5 s, lease 3 s), or with the presets *fast*
+  (0.2 s, 1 s) and *fastest* (0.05 s, 0.28 s), and without TLS. HAD_RESTART_LIMIT and
+  HAD_RESTART_WINDOW are changed, because the bench kills the init again and again.
 - keepalived uses VRRPv3, unicast, no preemption, and an advertisement every 0.1 s or 1 s (its
   default). Its notify scripts start and stop the scheduler.
 - The lock file is tried with fcntl every 0.1 s or 1 s, and the holder runs the scheduler as its

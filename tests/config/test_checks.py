@@ -63,10 +63,13 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         (["HAD_STATE_DIR=/var/lib/x # here"], "must be a path alone; put the comment on a line"),
         (["HAD_MEMBER=cm9:1"], "cm9:1 is not among the members (127.0.0.1:5001"),
         (["HAD_HEARTBEAT_INTERVAL=1"], "must be at least 4 x HAD_HEARTBEAT_INTERVAL (1) = 4"),
-        (["HAD_LEASE_DURATION=1"], "lower HAD_HEARTBEAT_INTERVAL to 0.25 or less"),
+        (
+            ["HAD_LEASE_DURATION=1", "HAD_HEARTBEAT_INTERVAL=0.5"],
+            "lower HAD_HEARTBEAT_INTERVAL to 0.25 or less",
+        ),
         (["HAD_LEASE_MARGIN=1.5"], "must be less than half of the lease (3)"),
         (["HAD_LEASE_MARGIN=0"], "must be seconds from 0.001"),
-        (["HAD_LEASE_DURATION=0.4", "HAD_HEARTBEAT_INTERVAL=0.1"], "HAD_LEASE_MARGIN (0.25)"),
+        (["HAD_LEASE_DURATION=0.52", "HAD_HEARTBEAT_INTERVAL=0.14"], "and the margin (0.25)"),
         (["HAD_HEARTBEAT_INTERVAL=0"], "must be seconds from 0.01 to 600"),
         (["HAD_HEARTBEAT_INTERVAL=-1"], "must be seconds from 0.01 to 600"),
         (["HAD_RESTART_LIMIT=1.5"], "must be a whole number from 0 to 1000"),
@@ -275,3 +278,12 @@ def test_no_value_crashes(loaded: Load, pairs: list[tuple[str, str]]) -> None:
         return
     assert config.lease >= 4 * config.heartbeat
     assert 0 < config.margin < config.lease / 2
+
+
+@pytest.mark.parametrize(
+    ("lease", "heartbeat", "margin"),
+    [(3, 0.5, 0.5), (1.2, 0.2, 0.25), (0.6, 0.1, 0.25), (0.48, 0.08, 0.08), (0.12, 0.02, 0.02)],
+)
+def test_a_short_lease_needs_nothing_else(loaded: Load, lease, heartbeat, margin) -> None:
+    config = loaded(f"HAD_LEASE_DURATION={lease}")
+    assert (config.heartbeat, config.margin) == pytest.approx((heartbeat, margin))

@@ -115,42 +115,50 @@ def test_a_pool_of_one_leads_at_once() -> None:
     assert member.role() is Role.LEADER
 
 
-def test_a_silent_leader_is_asked_three_times_then_all_are() -> None:
-    """50 ms apart, by datagram; only then the others, binding nobody."""
+def test_a_silent_leader_is_asked_while_its_lease_runs_out() -> None:
+    """Three times, 50 ms apart. The others are asked as soon as our promise has ended."""
     member = follower()
-    member.wait(2999)
+    assert not of(member.wait(2849), SendDatagram)
+    probes = [one.message for one in of(member.wait(150), SendDatagram) if one.to == A]
+    assert probes == [Probe(Term(64), Millis(at)) for at in (2850, 2900, 2950)]
     member.hear(C, Report(standing()))
-    told = member.wait(181)
-    probes = [datagram.message for datagram in of(told, SendDatagram) if datagram.to == A]
-    assert [type(probe) for probe in probes] == [Probe] * 3
+    assert not sent(member.wait(30), PreVote)
+    told = member.wait(1)
     assert sent(told, PreVote)[0].silent is not None
     assert "no Alive from cm1:51450 for 3.0 s" in reasons(told)
-
-
-def asked_at(member: Member) -> Millis:
-    assert member.state.candidacy is not None
-    return member.state.candidacy.since
 
 
 def test_a_leader_that_answers_a_probe_is_left_alone() -> None:
     """One stream stalls; that is not death."""
     member = follower()
-    member.wait(3050)
-    for sender, sent_at in ((C, asked_at(member)), (A, 2999), (A, 3051)):
-        member.hear(sender, ProbeReply(Millis(sent_at), Term(64)))
-        assert member.role() is Role.ELECTION, "no answer to what it asked"
-    answer = ProbeReply(asked_at(member), Term(64))
+    member.wait(2960)
+    for sender, sent_at, leads in ((C, 2900, 64), (A, 2809, 64), (A, 2951, 64), (A, 2900, 0)):
+        member.hear(sender, ProbeReply(Millis(sent_at), Term(leads)))
+        assert member.state.patience_until == 3000
+    answer = ProbeReply(Millis(2900), Term(64))
     member.hear(A, answer)
-    assert member.role() is Role.PASSIVE
-    assert member.state.patience_until == 3050 + 3000
+    member.wait(10)
     assert member.hear(A, answer) == ()
+    assert member.state.patience_until == 2960 + 3000
 
 
-def test_a_leader_that_says_it_leads_no_more_is_not_asked_again() -> None:
-    """All are asked at once."""
+def test_a_silent_leader_that_is_back_does_not_object() -> None:
+    for silent, refusal in ((A, None), (C, VoteDenial.HIGHER_PRIORITY)):
+        member = Member(rules_of(A))
+        asked = PreVote(Millis(1), Leadership(Term(64), silent), None, standing())
+        member.hear(C, Report(standing()))
+        assert sent(member.hear(B, asked), PreVoteReply)[0].refusal is refusal
+
+
+def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
     member = follower()
-    member.wait(3050)
-    assert sent(member.hear(A, ProbeReply(asked_at(member), Term(0))), PreVote)
+    member.wait(2999)
+    member.hear(C, Report(standing()))
+    asked = sent(member.wait(31), PreVote, C)
+    for wait in (20, 40, 80, 160, 320, 500, 500):
+        member.hear(C, PreVoteReply(asked[0].round, VoteDenial.PROMISED, standing()))
+        assert not sent(member.wait(wait - 1), PreVote)
+        asked = sent(member.wait(1), PreVote, C)
 
 
 def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
@@ -691,7 +699,7 @@ def test_mode_none_a_member_that_was_away_still_asks_its_peers() -> None:
     member.hear(C, Report(standing()))
     before = member.now
     member.late(6000)
-    assert reached(member.rules, member.state, member.now) == (C,)
+    assert C in reached(member.rules, member.state, member.now)
     assert member.now - before == 6000
 
 

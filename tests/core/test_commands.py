@@ -456,7 +456,7 @@ def fencing(*, errands: tuple[CommandKind, ...] = (CommandKind.FENCE,)) -> Membe
     member = Member(rules)
     member.hear(C, Report(standing()))
     member.follow(A, 64)
-    while member.state.candidacy is None or member.state.candidacy.phase is Phase.PROBE:
+    while member.state.candidacy is None:
         member.wait(50)
         member.hear(C, Report(standing()))
     grant(member)

@@ -730,6 +730,8 @@ def test_probes_are_answered_with_the_term_led() -> None:
     member = leader_of(rules_of(), B, C)
     (reply,) = member.hear(B, Probe(Term(64), Millis(5)))
     assert reply.message == ProbeReply(Millis(5), Term(64))  # type: ignore[union-attr]
+    member.now = member.state.leading.deadline  # Its scheduler is being killed.
+    assert member.hear(B, Probe(Term(64), Millis(5)))[0].message.leads == 0
     (reply,) = Member(rules_of(B)).hear(A, Probe(Term(64), Millis(5)))
     assert reply.message == ProbeReply(Millis(5), Term(0))  # type: ignore[union-attr]
 

@@ -51,7 +51,7 @@ class Pool:
 
     @property
     def lease(self) -> float:
-        return 1.0 if self.preset == "fast" else 3.0
+        return {"fast": 1.0, "fastest": 0.28}.get(self.preset, 3.0)
 
     @property
     def bound(self) -> float:

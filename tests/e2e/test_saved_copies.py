@@ -203,6 +203,7 @@ def has_lost_none(pool: Replicas, host: Host, names: set[str]) -> None:
     until(lambda: not lost(), STARTS, lambda: f"lost: {sorted(lost())}")
 
 
+@proves("standby_damaged")
 def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
     standby = pool.lab.peers(pool.running(scripts=40))[0]
@@ -211,6 +212,7 @@ def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode
     has_lost_none(pool, standby, names)
 
 
+@proves("standby_damaged")
 def test_what_is_written_during_a_restore_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
     leader = pool.running(scripts=40)

@@ -43,11 +43,10 @@ def bound_ms(rules: Rules, faults: Faults) -> int:
     voters = len(rules.voters)
     starts = CRASH_BACKOFF_MS + faults.start_ms[1] + faults.unit_ms[1]
     leases = 3 * promise_length(rules.lease_ms)
-    probe = rules.probe_count * rules.probe_gap_ms
     turns = voters * rules.stagger_ms
     rounds = (voters + 2) * rules.round_ms
     rest = 2 * rules.heartbeat_ms + rules.preempt_delay_ms + errands_ms(rules)
-    return starts + leases + probe + turns + rounds + rest + (STATE_MS if rules.replicates else 0)
+    return starts + leases + turns + rounds + rest + (STATE_MS if rules.replicates else 0)
 
 
 def converge_ms(pool: "Pool") -> int:

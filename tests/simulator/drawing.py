@@ -4,7 +4,14 @@ from random import Random
 from typing import Any
 
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import OF_STATE, Arbitration, CommandKind, Millis, Rules
+from hadelect.core.vocabulary import (
+    OF_STATE,
+    Arbitration,
+    CommandKind,
+    Millis,
+    Rules,
+    with_short_waits,
+)
 from tests.simulator.clock import MAX_DRIFT_PPM
 from tests.simulator.faults import EVENTS, Faults
 from tests.simulator.world import pool_of
@@ -69,9 +76,8 @@ def with_timings(
 
 def timed(rules: Rules, timing: tuple[int, int, int]) -> Rules:
     beat, lease, margin = timing
-    return replace(
-        rules, heartbeat_ms=Millis(beat), lease_ms=Millis(lease), margin_ms=Millis(margin)
-    )
+    own = {"heartbeat_ms": beat, "lease_ms": lease, "margin_ms": margin}
+    return with_short_waits(replace(rules, **own))
 
 
 def draw_later(dice: Random, kind: str, faults: Faults) -> Faults:

@@ -407,6 +407,9 @@ class ReplicaReferees:
         if newer(said.known, said.version) and not seen.told_loss:
             seen.owes = f"{name} starts on {said.version}, knows {said.known}, and tells nobody"
             self.world.at(self.world.now + LATE_MS, self._has_told, seen, daemon)
+        others_hold = any(store.held for store in self.pool.stores.values())
+        if self._wiped and not said.known and others_hold:
+            self._one_line = False  # A second history begins. Referee 2 judges when they meet.
         if not self._one_line:
             return
         missing = self.contents.first_missing(live, self._final.content)

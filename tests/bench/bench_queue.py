@@ -1,0 +1,144 @@
+"""What the length of a Slurm queue costs: one small change, a stream of jobs, a planned move."""
+
+import itertools
+import os
+import statistics
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.bench.bench_replication import MEMORY, PATIENCE, job_script, peak_mb, state_of, submit
+from tests.bench.lives import Schedulers
+from tests.bench.system import SETTLING
+from tests.bench.system_hadelect import AS_SHIPPED, built
+from tests.bench.table import NOTHING, Goal, Row, row
+from tests.e2e.host import Host
+from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.replicas import replicating
+
+GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of the first.
+JUDGED = 10_000  # Jobs, for the stream and the moves.
+JOBS_A_SECOND = 9
+JOB_STATE_BYTES = 1000  # For each job. Slurm writes this file anew when it stops.
+STOP_SECONDS = 1  # The least that slurmctld takes for that.
+IDLE_SHARE = 0.03  # Of a core.
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    jobs: Sequence[int] = (1000, 10_000, 100_000)
+    changes: int = 20
+    stream_seconds: int = 30
+    moves: int = 5
+
+
+def measure(amount: Amount) -> list[Row]:
+    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
+        _start(lab)
+        return list(_rows(lab, amount))
+
+
+def _start(lab: Lab) -> None:
+    for host in lab.hosts:
+        state = state_of(host)
+        state.mkdir(parents=True)
+        stop = host.home / "stop"
+        stop.write_text(
+            f"#!/bin/sh\nsleep {STOP_SECONDS}\ncp {host.home}/job_state {state}/job_state.new\n"
+            f"mv {state}/job_state.new {state}/job_state\n"
+        )
+        stop.chmod(0o755)
+        settings = {**lab.settings(host), **replicating(lab.hosts[:2], state)}
+        host.configure({**settings, "HAD_PRE_STOP": stop})
+    for host in lab.hosts[:2]:
+        host.start_replication()
+    lab.start()
+
+
+def _rows(lab: Lab, amount: Amount) -> Iterator[Row]:
+    numbers, first = itertools.count(), 0.0
+    for jobs in amount.jobs:
+        leader, standby = _heads(lab)
+        for number in itertools.takewhile(jobs.__gt__, numbers):
+            submit(state_of(leader), number)
+        _arrives(leader, standby, next(numbers))
+        _at_rest(lab)
+        costs = [_cpu_of_change(leader, standby, next(numbers)) for _ in range(amount.changes)]
+        first = first or statistics.median(costs)
+        name = f"replication: {jobs} jobs"
+        yield row(f"{name}, one more: the standby's CPU", "ms", costs)
+        ratio = statistics.median(costs) / first
+        yield row(f"  against {amount.jobs[0]} jobs", "x", [ratio], GOALS.get(jobs, NOTHING))
+        yield row("  peak RSS", "MB", [peak_mb(leader), peak_mb(standby)], MEMORY)
+        if jobs == JUDGED:
+            lags = _stream(leader, standby, numbers, amount.stream_seconds)
+            yield row(f"{name}, {JOBS_A_SECOND} more a second -> live", "ms", lags, Goal(p99=1000))
+            gaps = [_move(lab, jobs) for _ in range(amount.moves)]
+            yield row(f"{name}, handover: no scheduler for", "ms", gaps, Goal(median=500))
+
+
+def _heads(lab: Lab) -> tuple[Host, Host]:
+    leader = lab.settled(within=SETTLING)
+    return leader, next(host for host in lab.hosts[:2] if host is not leader)
+
+
+def _cpu_ms(host: Host) -> float:
+    """Of its replication daemon."""
+    assert host.replication is not None
+    return time.clock_gettime_ns(~host.replication.pid << 3 | 2) / 1e6
+
+
+def _at_rest(lab: Lab) -> None:
+    """Wait until both daemons have nothing to do, also the comparison 10 s after a start."""
+
+    def is_idle() -> bool:
+        before = sum(map(_cpu_ms, lab.hosts[:2]))
+        time.sleep(1)
+        return sum(map(_cpu_ms, lab.hosts[:2])) - before < 2 * IDLE_SHARE * 1000
+
+    time.sleep(max(0.0, 11 - (time.monotonic_ns() - lab.ran().first) / 1e9))
+    until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
+
+
+def _arrives(leader: Host, standby: Host, number: int) -> None:
+    submit(state_of(leader), number)
+    until(job_script(state_of(standby), number).exists, PATIENCE, standby.tail)
+
+
+def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:
+    before = _cpu_ms(standby)
+    _arrives(leader, standby, number)
+    time.sleep(0.2)  # Its second copy catches up.
+    return _cpu_ms(standby) - before
+
+
+def _stream(leader: Host, standby: Host, numbers: Iterator[int], seconds: int) -> list[float]:
+    """For each job, the milliseconds until the standby has it."""
+    began, lags = time.monotonic(), list[float]()
+    waiting: dict[Path, float] = {}
+    while len(lags) < seconds * JOBS_A_SECOND:
+        now = time.monotonic()
+        assert now - began < seconds + PATIENCE, f"{len(waiting)} jobs never came"
+        if len(lags) + len(waiting) < min(now - began, seconds) * JOBS_A_SECOND:
+            submit(state_of(leader), number := next(numbers))
+            waiting[job_script(state_of(standby), number)] = now
+        lags += [(now - waiting.pop(path)) * 1e3 for path in list(waiting) if path.exists()]
+        time.sleep(0.005)
+    return lags
+
+
+def _move(lab: Lab, jobs: int) -> float:
+    """Milliseconds from the scheduler's end to the next one's start, on all that it wrote."""
+    leader, standby = _heads(lab)
+    _at_rest(lab)
+    written = os.urandom(jobs * JOB_STATE_BYTES // 8) * 8
+    (leader.home / "job_state").write_bytes(written)
+    with Schedulers([host.namespace for host in lab.hosts]) as schedulers:
+        before, asked = lab.ran(), time.monotonic_ns()
+        leader.cli("handover", "--reason", "bench", within=60).check_returncode()
+        heir = schedulers.heir(asked, PATIENCE)
+    assert heir is not None
+    assert (state_of(standby) / "job_state").read_bytes() == written
+    ended = next(run.last for run in lab.journal.runs() if run.pid == before.pid)
+    return (heir.began - ended) / 1e6
