@@ -304,6 +304,7 @@ class SnapshotCommand:
 # Law: in short pieces, so that other work on the store waits for one of them at most.
 
 SURVEY_SECONDS = 300.0  # Between two scans of the whole shadow.
+IDLE_SECONDS = 0.5  # Without work: a long scan will hardly delay any.
 
 
 class CatchUpTask:
@@ -319,22 +320,30 @@ class CatchUpTask:
 
     async def run(self) -> None:
         """Never returns."""
-        self.wake()
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(survey_at - time.monotonic()):
-                    await self._wanted.wait()
             self._wanted.clear()
-            if is_due := time.monotonic() >= survey_at:
-                survey_at = time.monotonic() + SURVEY_SECONDS
-            try:
-                with store_errors("the shadow of STATE_FILE"):
-                    while await self._worker.do(self._store.catch_up):
-                        pass
-                    await self._worker.do(partial(self._store.survey_shadow, again=is_due))
-            except StoreError as error:
-                self._warn(f"the last version is in the live files only: {error}")
+            await self._try(self._store.catch_up)
+            is_due = time.monotonic() >= survey_at
+            if is_due or not await self._is_woken(IDLE_SECONDS):
+                await self._try(partial(self._store.scan_ahead, again=is_due))
+                survey_at = time.monotonic() + SURVEY_SECONDS if is_due else survey_at
+                await self._is_woken(survey_at - time.monotonic())
+
+    async def _is_woken(self, seconds: float) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._wanted.wait()
+        return self._wanted.is_set()
+
+    async def _try(self, piece: Callable[[], bool | None]) -> None:
+        """Repeat it while it returns True."""
+        try:
+            with store_errors("the shadow of STATE_FILE"):
+                while await self._worker.do(piece):
+                    pass
+        except StoreError as error:
+            self._warn(f"the last version is in the live files only: {error}")
 
 
 # --- The work that the policy asks for: one piece at a time, each answered exactly once ---

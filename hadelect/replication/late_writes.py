@@ -8,17 +8,16 @@ where no path of STATE_FILE leads any more.
 """
 
 import stat
-from collections.abc import Iterator
 
-from hadelect.replication.file_tree import Found, Scan, View
+from hadelect.replication.file_tree import Found
 from hadelect.replication.saved_copies import has_entry
 from hadelect.replication.store_parts import StoreParts
-from hadelect.replication.watches import EVERYWHERE, Paths
+from hadelect.replication.watches import EVERYWHERE
 
 
 def before_save(parts: StoreParts) -> frozenset[int]:
     """A fingerprint of each live file that differs from the held version. Raises OSError."""
-    return frozenset(map(_fingerprint, _changed(parts, parts.catalog.live, EVERYWHERE)))
+    return frozenset(map(_fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
 
 
 def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
@@ -26,19 +25,13 @@ def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
 
     Raises OSError.
     """
-    changed = _changed(parts, 1 - parts.catalog.live, parts.watches.since_survey())
+    changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
 
 
-def _changed(parts: StoreParts, side: int, paths: Paths) -> Iterator[Found]:
-    """The files and links of that side that have content, and another signature than their row."""
-    number = parts.catalog.version_of(side)
-    for index, root in enumerate(parts.roots):
-        tree = root.live if side == parts.catalog.live else root.shadow
-        tree.forget()
-        for found in Scan(View(parts.reader.rows, number, side, index, tree)).among(paths):
-            if found.stat and found.stat.st_size and not stat.S_ISDIR(found.stat.st_mode):
-                yield found
+def _has_content(entry: Found) -> bool:
+    found = entry.stat
+    return found is not None and found.st_size > 0 and not stat.S_ISDIR(found.st_mode)
 
 
 def _fingerprint(entry: Found) -> int:

@@ -7,10 +7,10 @@ from hadelect.core.frozen import dataclass
 from hadelect.core.versions import BreakCause
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import Catalog, Row, Rows, VersionRow
-from hadelect.replication.file_tree import Root
+from hadelect.replication.file_tree import Found, Root, Scan, View
 from hadelect.replication.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.shadow import RotCheck, Shadow
-from hadelect.replication.watches import EVERYWHERE, Watches, is_small
+from hadelect.replication.watches import EVERYWHERE, Paths, Watches, is_small
 
 # --- Retention: which versions are kept to be restored ---
 #
@@ -84,6 +84,15 @@ class StoreParts:
         is_large = has is not None and not is_small(has.entries)
         shadow.survey(written if is_large and not everywhere else EVERYWHERE)
         return shadow
+
+    def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
+        """Where the live files, or the shadow, have another signature than their version."""
+        side = self.catalog.live ^ shadow
+        number = self.catalog.version_of(side)
+        for index, root in enumerate(self.roots):
+            tree = root.shadow if shadow else root.live
+            tree.forget()
+            yield from Scan(View(self.reader.rows, number, side, index, tree)).among(paths)
 
     def abandon(self, number: int) -> None:
         """Give up an unfinished version, and mark its changes to the shadow as doubtful."""

@@ -78,7 +78,7 @@ from hadelect.replication.switch import (
     restore_files,
     restore_version,
 )
-from hadelect.replication.watches import EVERYWHERE, Watches
+from hadelect.replication.watches import EVERYWHERE, Watches, is_long
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -390,7 +390,7 @@ class Store:
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.are_known()
         line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
-        self.watches.reset(EVERYWHERE)  # All are compared once more when they are replaced.
+        self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
         return line
 
     def _take(self, order: Order) -> Line | None:
@@ -488,18 +488,22 @@ class Store:
             self._after_new_version(seen=False)
         return more
 
-    def survey_shadow(self, *, again: bool) -> None:
-        """Call it when idle, so that the next version need not wait for a long survey.
+    def scan_ahead(self, *, again: bool = False) -> None:
+        """Call it when idle, so that the next version need not wait for a long scan.
 
-        `again`: scan all of it, for the writes that cause no event. Raises OSError.
+        `again`: scan all of the shadow, for the writes that cause no event. Raises OSError.
         """
         parts = self._parts
-        is_idle = self._incoming is None and self._catch_up is None and self.received is None
         number = parts.catalog.shadow_number
-        if is_idle and number != NOTHING and (again or parts.watches.needs_long_survey()):
+        if self._incoming or self._catch_up or self.received or number == NOTHING:
+            return
+        if again or parts.watches.needs_long_survey():
             with parts.catalog.transaction():
                 parts.survey(number, everywhere=again)
             parts.watches.surveyed()
+        written = parts.watches.since_version()
+        if is_long(written) and parts.watches.error is None and not self.is_in_use():
+            parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
 
     # --- Receiving ---
 

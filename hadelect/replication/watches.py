@@ -36,6 +36,10 @@ def is_small(entries: int) -> bool:
     return entries <= FEW
 
 
+def is_long(paths: Paths) -> bool:
+    return paths is EVERYWHERE or len(paths) > MANY_PATHS
+
+
 def union(one: Paths, other: Paths) -> Paths:
     """May change `one`."""
     if one is EVERYWHERE or other is EVERYWHERE:
@@ -226,10 +230,16 @@ class Watches:
         self.poll()
         return self._live.taken
 
-    def reset(self, still: Iterable[EntryPath] | None) -> None:
+    def reset(self, still: Iterable[EntryPath]) -> None:
         """A version contains all writes that were polled, except those to the paths in `still`."""
-        self._live.taken = EVERYWHERE if still is EVERYWHERE else set(still)
+        self.narrow(set(still))
         self.unseen.done()
+
+    def narrow(self, paths: Paths) -> None:
+        """Only at these paths may the live files have differed from the held version at the last
+        poll.
+        """
+        self._live.taken = paths
 
     def _report(self, events: Events) -> None:
         self._live.fresh = union(self._live.fresh, events.paths())
@@ -291,8 +301,7 @@ class Watches:
 
     def needs_long_survey(self) -> bool:
         """Whether the next survey must scan much, and the one after it need not."""
-        written = self.since_survey()
-        return self._shadow.fd >= 0 and (written is EVERYWHERE or len(written) > MANY_PATHS)
+        return is_long(self.since_survey()) and self._shadow.fd >= 0
 
     def _read_shadow(self) -> None:
         side = self._shadow

@@ -19,6 +19,7 @@ ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 JobAcctGatherType=jobacct_gather/none
 MpiDefault=none
+MaxJobCount=20000
 SlurmdSpoolDir=/var/lib/slurm/slurmd
 SlurmdParameters=config_overrides
 SelectType=select/cons_tres
@@ -90,6 +91,20 @@ class Cluster:
         """
         rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
         return {name: int(number) for name, number in rows if name not in self._released}
+
+    def copies_rest(self) -> None:
+        """Wait until no replication daemon has worked for as long as a start is followed up."""
+        unit = "systemctl show -P CPUUsageNSec hadelect-replication"
+
+        def used() -> float:
+            return sum(map(int, on_all(self.heads, unit))) / 1e9
+
+        def rest() -> bool:
+            before = used()
+            time.sleep(12)
+            return used() - before < 1.5
+
+        until(rest, 240, lambda: "the replication daemons do not come to rest")
 
     def runs(self, name: str) -> None:
         """The job has its whole script."""

@@ -50,5 +50,20 @@ class Schedulers:
         leader = self.leader()
         return [machine for machine in self.machines if machine is not leader]
 
+    @contextlib.contextmanager
+    def gap_of_move(self, gaps: list[float]) -> Iterator[None]:
+        """Appends the seconds from the last sight of this leader's to the first of another's."""
+        old = self.leader()
+        seen: list[tuple[float, bool]] = []
+
+        def look() -> None:
+            seen.extend((time.monotonic(), machine is old) for machine in self.running())
+
+        with repeated(look, LOOK_SECONDS / 2):
+            yield
+            until(lambda: not seen[-1][1], 120, lambda: f"{self.program} has not moved")
+        began = min(at for at, is_old in seen if not is_old)
+        gaps.append(began - max(at for at, is_old in seen if is_old))
+
     def never_two(self) -> None:
         assert not self.overlaps, f"two {self.program}: {self.overlaps}"

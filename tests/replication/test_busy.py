@@ -230,7 +230,7 @@ def test_a_write_through_a_hard_link_is_noticed(
     target.store._parts.watches.since_survey()  # inotify reported the link itself.
     target.store._parts.watches.surveyed()
     (place / "other name").write_bytes(b"?")
-    target.store.survey_shadow(again=True)
+    target.store.scan_ahead(again=True)
     (source.spool / "last").write_bytes(b"all")
     source.snap()
     replicate(source, target)

@@ -251,7 +251,7 @@ async def test_a_switch_is_no_write_and_keeps_the_watches(
         replicate(source, standby.member)
         while standby.member.store.catch_up():
             pass
-        standby.member.store.survey_shadow(again=False)
+        standby.member.store.scan_ahead()
         await standby.trigger.check()
         assert not standby.told
     assert len(made) == 2

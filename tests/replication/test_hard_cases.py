@@ -283,7 +283,7 @@ def test_a_purge_of_many_files_takes_little_memory(pair: tuple[Member, Member]) 
     for number in range(8_000):
         (leader.spool / f"{number:0100d}").touch()
     leader.snap()
-    leader.store.survey_shadow(again=False)
+    leader.store.scan_ahead()
     for file in leader.spool.iterdir():
         file.unlink()
     (leader.spool / "last").write_bytes(b"x")

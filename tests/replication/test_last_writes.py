@@ -21,7 +21,7 @@ def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     for name in ("db", "job.1", "job.2"):
         (member.spool / name).write_bytes(b"0")
     member.store.snapshot(member.line_of(1), exact=True)
-    member.store.survey_shadow(again=False)
+    member.store.scan_ahead()
     yield member
     member.store.close()
 
@@ -92,6 +92,7 @@ def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> No
     os.link(leader.spool / "db", leader.path / "other name")
     (leader.path / "other name").write_bytes(b"late")
     leader.store.last_snapshot(leader.line_of(1))
+    leader.store.scan_ahead()
     replicate(leader, successor)
     (successor.spool / "job.3").write_bytes(b"0")
     successor.store.snapshot(successor.line_of(2))

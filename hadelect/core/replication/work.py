@@ -89,7 +89,8 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Role.WRITING:
             return next_version(rules, state) if rested else None
         case Role.STOPPED:
-            return version_of_stopped(rules, state) if rested and not state.had.flushed else None
+            stays = not (state.had.flushed or state.had.told.leaving)  # Else a Flush is next.
+            return version_of_stopped(rules, state) if rested and stays else None
         case Role.FLUSHING:
             taken = state.had.flushing is not None and state.had.flushing.snapped
             return last_version(rules, state) if rested and not taken else None

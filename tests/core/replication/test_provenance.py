@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern, Install, Look, Mark, Matter, Note, Snapshot
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import Failure, Flush, Told
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Role
 from hadelect.core.versions import BreakCause
@@ -146,6 +146,19 @@ def test_a_flush_that_is_asked_twice_saves_nothing() -> None:
         assert stored(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
+
+
+def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
+    """HAD says that the scheduler has ended just before it asks for them."""
+    pool = leading()
+    daemon = pool.daemons[A]
+    daemon.write(2, seen=False)
+    daemon.feed(Told(A, FIRST, leads=True, started=True, stopped=True, leaving=True))
+    assert daemon.state.job.work is None
+    daemon.feed(Flush(1, FIRST, B))
+    assert daemon.state.job.work.last
+    pool.run()
+    assert all_have(pool, 1, 2)
 
 
 def test_a_change_noticed_during_the_first_look_leaves_an_untouched_standby_equal() -> None:
