@@ -168,7 +168,7 @@ def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
 def test_a_configuration_that_had_refuses(demo_pool: DemoPool) -> None:
     """`hadelect had` passes 78 on, with the error on one line."""
     config = str(demo_pool.members[0].config)
-    answer = typed("had", "--config", config, "--set", "HAD_LEASE_DURATION=0.1")
+    answer = typed("had", "--config", config, "--set", "HAD_LEASE_DURATION=0.01")
     assert answer.returncode == Exit.CONFIG
     assert "HAD_LEASE_DURATION" in answer.stderr
     assert "Traceback" not in answer.stderr

@@ -90,17 +90,17 @@ def told(histories: Histories, leader: str | None, now: float) -> list[tuple[Any
             "story_handover",
             [("cm1", 1.1, 5.0, ""), ("cm3", 5.0, 8.0, ""), ("cm2", 8.0, None, "")],
         ),
-        # Power is lost at 5.0: the others say later that they heard nothing since 4.7.
+        # Power is lost at 5.0: the others say later that they heard nothing since 4.6.
         (
             "table02_passive_to_election_on_silence",
-            [("cm1", 1.1, 4.7, ""), ("cm2", 7.8, None, "")],
+            [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")],
         ),
         ("case03_leader_daemon_crashes", [("cm1", 1.0, 5.0, ""), ("cm2", 5.0, None, "")]),
         # It is frozen at 5.0, and writes at 11.0 that it has lost its place.
-        ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.7, ""), ("cm2", 7.8, None, "")]),
-        ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.8, None, "")]),
+        ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")]),
+        ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.6, None, "")]),
         # Two leaders, until the network is whole again at 11.0.
-        ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.8, 11.0, "")]),
+        ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.6, 11.0, "")]),
         # All lose power at 5.0, and nobody was there to write it.
         ("story_all_restarted", [("cm1", 1.1, 7.2, "?"), ("cm1", 10.4, None, "")]),
     ],
@@ -116,11 +116,11 @@ def test_who_led_by_the_others_word(lived: Any) -> None:
     histories, world = lived("table02_passive_to_election_on_silence")
     del histories["cm1"]
     assert told(histories, "cm2", world.now / 1000) == [
-        ("cm1", 1.1, 4.7, ""),
-        ("cm2", 7.8, None, ""),
+        ("cm1", 1.1, 4.6, ""),
+        ("cm2", 7.6, None, ""),
     ]
-    nobody = told({"cm3": histories["cm3"][:-2]}, None, 9.0)
-    assert nobody == [("cm1", 1.1, 4.7, "")]
+    nobody = told({"cm2": histories["cm2"][:-2]}, None, 9.0)
+    assert nobody == [("cm1", 1.1, 4.6, "")]
 
 
 def test_a_quiet_day() -> None:
