@@ -24,7 +24,9 @@ AHEAD_NS = 2_000_000_000
 _GROUP = 4  # ACL_GROUP_OBJ
 
 _KINDS = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
-_pack = struct.Struct("<qQQQIII").pack
+_LAYOUT = struct.Struct("<qQQQIII")
+SIGNATURE = _LAYOUT.size  # Bytes.
+_pack = _LAYOUT.pack
 _64_BITS = (1 << 64) - 1  # File systems store times that need more.
 
 
@@ -376,10 +378,9 @@ class Scan:
         except OSError as error:
             self._cannot_read(path, error)
             return None
-        kind = kind_of(found) if found is not None else None
         if found is None:
-            pass
-        elif kind is None:
+            return Found(self.view.root, path, None, row)
+        if (kind := kind_of(found)) is None:
             self.skipped.append(path)
             found = None
         elif too_long(path):

@@ -51,8 +51,8 @@ class LastWrites:
                 linked.update((index, path) for path in scan.linked)
         self._compared_at, self._linked = began, linked
 
-    def are_known(self) -> bool:
-        """Whether an ordinary snapshot would now read all that may have changed."""
+    def note_suspects(self) -> bool:
+        """The next snapshot reads all files that may have changed. False: they are not known."""
         if time.monotonic() - self._compared_at > VALID_SECONDS:
             self.compare()
         self._parts.watches.unseen.add(self._linked)

@@ -8,7 +8,6 @@ Law 2: the catalog is trusted only for a file whose signature is unchanged. Any 
 import contextlib
 import errno
 import heapq
-import itertools
 import os
 import stat
 from array import array
@@ -18,7 +17,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
-from hadelect.replication.file_tree import Root, Scan, View, parent_of, signature
+from hadelect.replication.file_tree import SIGNATURE, Root, Scan, View, parent_of, signature
 from hadelect.replication.manifest import (
     BLOCK,
     DIGEST,
@@ -33,6 +32,7 @@ from hadelect.replication.watches import Paths
 
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 FEW = 64  # So many files are synced one by one; more: the whole file system at once.
+_NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
 # The source of blocks for a patch. Takes a file's row, the first block, the wanted digests and the
@@ -302,9 +302,10 @@ class Shadow:
     def finish(self) -> None:
         """Set modes, owners and times, then sync; within a transaction. Raises OSError."""
         fds: list[int] = []
-        names, size = 0, len(self._signatures) // max(1, len(self._made))
-        signatures = (self._signatures[at * size : (at + 1) * size] for at in itertools.count())
-        self.catalog.db.executemany(self._sign_query, zip(signatures, self._made, strict=False))
+        names = 0
+        for at, row_id in enumerate(self._made):
+            sign = self._signatures[at * SIGNATURE : (at + 1) * SIGNATURE]
+            self.catalog.db.execute(self._sign_query, (sign, row_id))
         with contextlib.ExitStack() as last:
             for names, row in enumerate(self._to_finish(), start=1):
                 with contextlib.ExitStack() as now, self.trees[row.root].naming(row.path):
@@ -444,7 +445,9 @@ def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
         fd = shadow.trees[row.root].open(row.path, disk.READ)
     except PermissionError:  # Its mode forbids it, and we are not root.
         return True
-    except OSError:  # It is gone, or no file any more.
+    except OSError as error:
+        if error.errno not in _NO_FILE:
+            raise
         return False
     try:
         if not stat.S_ISREG(os.fstat(fd).st_mode):

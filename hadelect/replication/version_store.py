@@ -388,7 +388,7 @@ class Store:
         """As an exact snapshot(), after the controllee has ended. It reads less."""
         self._end_unfinished_work(shadow=False)
         with store_errors("STATE_FILE"):
-            exact = not self._last_writes.are_known()
+            exact = not self._last_writes.note_suspects()
         line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
         self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
         return line

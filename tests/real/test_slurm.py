@@ -266,7 +266,6 @@ def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) 
     all_ok(leader)
 
 
-@pytest.mark.timeout(900)
 def test_a_handover_with_a_long_queue(cluster: Cluster) -> None:
     """From the end of one slurmctld to the start of the next. Other stories run beside this one."""
     batch = "seq 1000 | xargs -P 4 -I N sbatch -Q --hold -o /dev/null -J many --wrap true"
