@@ -98,8 +98,8 @@ PROMISES = (
     Mutant(
         "any word of a silent leader is an answer to our question",
         "core/candidate.py",
-        " or not candidacy.since <= reply.sent_at <= state.now:\n",
-        ":\n",
+        "        return  # Not an answer to our last probes.\n",
+        "        pass\n",
         "one who sends old answers in a dead leader's name keeps everybody from taking over",
         test("core/test_candidate.py::test_a_leader_that_answers_a_probe_is_left_alone"),
     ),
