@@ -217,9 +217,14 @@ def user_of(controllee: ControlleeSpec) -> Body:
 SLACK_MS = 50  # The init kills at the deadline, the supervisor 20 ms later.
 
 
+def slack_ms(config: Config) -> int:
+    """When we kill after the deadline. With a short lease that is still within the margin."""
+    return min(SLACK_MS, round(config.lease * 100))
+
+
 class AckTracker:
     def __init__(self) -> None:
-        self.patience_ms = 1000
+        self.patience_ms, self.slack_ms = 1000, SLACK_MS
         self.deadline = 0
         self._unacknowledged: deque[tuple[int, int]] = deque()  # (deadline, sent at)
 
@@ -244,7 +249,7 @@ class AckTracker:
 
     @property
     def end_due(self) -> int:
-        return self.deadline + SLACK_MS
+        return self.deadline + self.slack_ms
 
 
 # --- The administrator's commands (hooks, probe, fence command), run by the supervisor ---
@@ -455,7 +460,7 @@ class SupervisorClient:
 
         Raises ValueError, with the remedy, if the controllee's user does not exist.
         """
-        self._acks.patience_ms = patience_ms(config)
+        self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         body = configure_body(config)
         self._external = Spec(body).external
         self._send(body)
@@ -465,7 +470,7 @@ class SupervisorClient:
         """Apply a reload; the controllee and running commands go on. The next start runs `program`,
         or what was configured before.
         """
-        self._acks.patience_ms = patience_ms(config)
+        self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         self._send(adjust_body(config, program))
         self.errands.adjust(config)
         self._program = program or self._program

@@ -218,7 +218,9 @@ class Daemon(Sleeper):
         self._asked += 1
         self._deadline = max(self._deadline, deadline)
         self._guard()
-        patience = max(self.rules.margin_ms // 2, self.rules.lease_ms // 4)
+        rules = self.rules
+        before_deadline = rules.lease_ms - rules.margin_ms - rules.heartbeat_ms
+        patience = max(rules.margin_ms // 2, rules.lease_ms // 4, min(250, before_deadline))
         self.later(patience, self._unanswered, self._asked)
         return self._asked
 
@@ -237,11 +239,14 @@ class Daemon(Sleeper):
         if self._acked < number and self._init is not None:
             self._kill_init(self._init)
 
+    def _slack_ms(self) -> int:
+        return min(SLACK_MS, self.rules.lease_ms // 10)
+
     def _guard(self) -> None:
         """Look soon after the deadline whether the init has kept it."""
         if not self._guards and self._init is not None:
             self._guards = True
-            at = self.machine.clock.when(self._deadline + SLACK_MS)
+            at = self.machine.clock.when(self._deadline + self._slack_ms())
             self.world.at(max(at, self.world.now), self.run, self._look_at_deadline)
 
     def _look_at_deadline(self) -> None:
@@ -250,7 +255,7 @@ class Daemon(Sleeper):
 
     def _judge_deadline(self) -> None:
         self._guards = False
-        if self._init is not None and self.now() - self._deadline > SLACK_MS:
+        if self._init is not None and self.now() - self._deadline > self._slack_ms():
             self._kill_init(self._init)
         else:
             self._guard()
