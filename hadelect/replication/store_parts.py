@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 
 from hadelect.core.frozen import dataclass
 from hadelect.core.versions import BreakCause
@@ -103,13 +104,14 @@ class StoreParts:
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
         """Drop the versions that chosen() does not keep.
 
-        A version stays if it is pinned, on one of the two sides, or so young that a peer may be
-        about to request it.
+        A version stays if it is pinned, on one of the two sides, or was held a moment ago: a peer
+        may be about to request it, or it may be the last one before an accident (damage.py).
         """
         now = time.time()
         versions = self.catalog.versions()
         taken = [(version.id, version.taken_at) for version in versions]
-        young = {number for number, at in taken if abs(now - at) < MIN_KEPT_SECONDS}
+        replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
+        young = {number for number, at in replaced if abs(now - at) < MIN_KEPT_SECONDS}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
         wanted = {*chosen(versions, keep, now), *young, *pinned, *sides}
         kept = sorted(number for number, _ in taken if number in wanted)

@@ -70,10 +70,22 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
         assert sum(path.stat().st_blocks * 512 for path in kept.iterdir()) < 60 * BLOCK
     member.store.keep = 99
     ages = [clock[0] - one.taken_at for one in member.store.versions()]
-    assert len(ages) == 3
+    assert len(ages) == 3 + 1  # And the one that was held a moment ago.
     assert all(young < old for young, old in pairwise(ages))
     for old in member.store.versions():
         member.store.restore(old.line.version, member.line_of(2))
         now = tree(member.queue)[b""][3], tree(member.spool)
         assert now == contents[old.line.version]
     member.store.close()
+
+
+def test_a_version_that_was_held_a_moment_ago_stays(source: Member, monkeypatch) -> None:
+    """However old it is. Otherwise an older one is saved as the last before an accident."""
+    source.store.keep = 1
+    quiet = source.snap()
+    later = time.time() + 3600
+    monkeypatch.setattr(time, "time", lambda: later)
+    for content in (b"1", b"22"):
+        source.queue.write_bytes(content)
+        source.snap()
+    assert source.store.read_only.knows(quiet.version)
