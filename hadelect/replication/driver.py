@@ -555,8 +555,7 @@ class FileWork:
     async def _switch(self, work: Callable[[], Result]) -> Result:
         self._tools.trigger.begin()
         result = await self._tools.worker.do(work)
-        if lost := self._tools.store.lost_writes:
-            self._tools.store.lost_writes = ""
+        if lost := self._tools.store.just_lost:
             self._tools.warn(lost)
         return result
 

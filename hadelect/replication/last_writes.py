@@ -13,7 +13,7 @@ The comparison also finds the links. It is made while the scheduler stops.
 import math
 import time
 
-from hadelect.replication.file_tree import EntryPath, Scan, View
+from hadelect.replication.file_tree import EntryPath
 from hadelect.replication.store_parts import StoreParts
 from hadelect.replication.watches import is_small
 
@@ -41,12 +41,9 @@ class LastWrites:
         """The next snapshot reads the entries that differ from the held version."""
         if self._must_read_all():
             return
-        parts, began = self._parts, time.monotonic()
-        side, number, linked = parts.catalog.live, parts.catalog.live_number, set[EntryPath]()
-        parts.reader.forget()
+        parts, began, linked = self._parts, time.monotonic(), set[EntryPath]()
         with parts.catalog.reading():
-            for index, root in enumerate(parts.roots):
-                scan = Scan(View(parts.reader.rows, number, side, index, root.live))
+            for index, scan in enumerate(parts.scans()):
                 parts.watches.unseen.add([(index, found.path) for found in scan.everything()])
                 linked.update((index, path) for path in scan.linked)
         self._compared_at, self._linked = began, linked

@@ -36,6 +36,7 @@ class Saver:
         self._waived = False
         self._compared: frozenset[int] = frozenset()  # The changes that this work has dealt with.
         self.saved: list[SavedCopy] = []  # The same, and copies that were there already.
+        self.lost = ""  # A warning from switched_out().
 
     @contextlib.contextmanager
     def piece_of_work(self, *, waived: bool) -> Iterator[None]:
@@ -46,7 +47,7 @@ class Saver:
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
-        self._compared = frozenset()
+        self._compared, self.lost = frozenset(), ""
         try:
             yield
         except Exception:
@@ -103,10 +104,10 @@ class Saver:
         if not is_safe:
             self._save(lambda: files_in(snapshot.trees, name), how)
 
-    def switched_out(self) -> str:
+    def switched_out(self) -> None:
         """After a switch: save the former live files, if somebody wrote to them during this work.
 
-        Returns a warning if they cannot be saved; the switch is done all the same.
+        Sets `lost` if they cannot be saved; the switch is done all the same.
         """
         name = self._name_of_files(self._parts.catalog.shadow_number)
         how = Save("somebody changed these files while they were being replaced", Concern.ALARM)
@@ -114,8 +115,7 @@ class Saver:
             if late_writes.has_happened(self._parts, self._compared):
                 self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
         except (NoRoomToSaveError, OSError) as error:
-            return f"what was written to STATE_FILE while it was being replaced is lost: {error}"
-        return ""
+            self.lost = f"what was written to STATE_FILE during its replacement is lost: {error}"
 
     def _name_of_files(self, number: int) -> str:
         version = self._parts.catalog.version(number)

@@ -88,12 +88,17 @@ class StoreParts:
 
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
         """Where the live files, or the shadow, have another signature than their version."""
+        for scan in self.scans(shadow=shadow):
+            yield from scan.among(paths)
+
+    def scans(self, *, shadow: bool = False) -> Iterator[Scan]:
+        """One for each root of the live files, or of the shadow."""
         side = self.catalog.live ^ shadow
         number = self.catalog.version_of(side)
         for index, root in enumerate(self.roots):
             tree = root.shadow if shadow else root.live
             tree.forget()
-            yield from Scan(View(self.reader.rows, number, side, index, tree)).among(paths)
+            yield Scan(View(self.reader.rows, number, side, index, tree))
 
     def abandon(self, number: int) -> None:
         """Give up an unfinished version, and mark its changes to the shadow as doubtful."""

@@ -210,7 +210,6 @@ class Store:
     received: Line | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
-    lost_writes = ""  # Of the last switch: a warning if it replaced writes that it could not save.
     watches: Watches  # Any thread may use them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
@@ -569,7 +568,7 @@ class Store:
             yield
             if self._parts.catalog.live != side:
                 self._last_writes.all_known(self._last_writes.gaps())
-                self.lost_writes = self._saver.switched_out()
+                self._saver.switched_out()
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
@@ -667,6 +666,11 @@ class Store:
     def just_saved(self) -> list[SavedCopy]:
         """What the last piece of work has saved; the live files first."""
         return self._saver.saved
+
+    @property
+    def just_lost(self) -> str:
+        """A warning if the last piece of work has replaced writes that it could not save."""
+        return self._saver.lost
 
     def saved_copies(self) -> list[SavedCopy]:
         """Oldest first."""

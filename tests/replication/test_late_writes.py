@@ -112,7 +112,7 @@ def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, wor
 def test_without_it_nothing_more_is_saved(source: Member, target: Member, work) -> None:
     work(source, target)
     assert len(target.store.saved_copies()) == (0 if work is install else 1)
-    assert not target.store.lost_writes
+    assert not target.store.just_lost
 
 
 def test_a_file_that_was_only_touched_is_not_saved(source, target, monkeypatch) -> None:
@@ -126,4 +126,4 @@ def test_without_room_the_loss_is_named(source: Member, target: Member, monkeypa
     just_before_the_switch(monkeypatch, lambda: new_file(target))
     install(source, target)
     assert same(source, target)
-    assert "while it was being replaced is lost" in target.store.lost_writes
+    assert "during its replacement is lost" in target.store.just_lost
