@@ -398,6 +398,8 @@ def _state(row: MemberStatus) -> Text:
         return Text(f"was {text}")
     if row.replica.version and lag >= 1:
         text += " (lag unknown)" if lag >= UNKNOWN_LAG_SECONDS else f" (-{age(lag)})"
+    if row.replica.HasField("fetched_percent"):
+        text += f", copying {row.replica.fetched_percent}%"
     return Text(text, style="red" if row.replica.problem else "")
 
 

@@ -114,6 +114,7 @@ class Replica:
     # What an operator must look at, each with its remedy. The pool is not OK while there is one,
     # but unlike a problem it keeps no controllee from starting.
     warnings: tuple[str, ...] = ()
+    fetched_percent: int | None = None  # Of a version that takes long to come; only to be shown.
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

@@ -126,7 +126,7 @@ class MemberStatus(_message.Message):
     def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., proved_at: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
-    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings")
+    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings", "fetched_percent")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     LAG_SECONDS_FIELD_NUMBER: _ClassVar[int]
@@ -135,6 +135,7 @@ class ReplicaStatus(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    FETCHED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     version: str
     digest: str
     lag_seconds: float
@@ -143,7 +144,8 @@ class ReplicaStatus(_message.Message):
     problem: str
     unreachable: _containers.RepeatedScalarFieldContainer[str]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    fetched_percent: int
+    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ...) -> None: ...
 
 class CheckStatus(_message.Message):
     __slots__ = ("state", "failures", "because")

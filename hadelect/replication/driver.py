@@ -21,6 +21,7 @@ from hadelect.core.replication.events import (
     Failed,
     Failure,
     Fetched,
+    Fetching,
     Found,
     Installed,
     Looked,
@@ -353,6 +354,7 @@ class CatchUpTask:
 #        always matches the disk.
 
 Result = TypeVar("Result")
+PROGRESS_SECONDS = 1.0
 
 FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
     (UnstableError, Failure.UNSTABLE),
@@ -522,14 +524,22 @@ class FileWork:
         return Snapped(effect.id, line, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
+        ticker = asyncio.create_task(self._report_progress())
         try:
             await self._tools.downloads.fetch(effect.source, effect.line)
         except asyncio.CancelledError:
             if self._tools.store.received != effect.line:
                 raise  # Otherwise it was already complete.
         finally:
+            ticker.cancel()
             self._report_rot()
         return Fetched(effect.id)
+
+    async def _report_progress(self) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_SECONDS)
+            if progress := self._tools.downloads.progress:
+                self._submit(Fetching(progress.percent))
 
     async def _install(self, effect: effects.Install) -> Event:
         store = self._tools.store

@@ -304,6 +304,10 @@ class Progress:
     got: int = 0  # Bytes of content.
     of: int = 0  # 0: not known yet.
 
+    @property
+    def percent(self) -> int:
+        return min(100, 100 * self.got // self.of) if self.of else 0
+
 
 class Downloads:
     """One at a time, as the policy asks for them."""

@@ -268,7 +268,7 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        last = self._replica
+        last = replace(self._replica, fetched_percent=None)
         if last.version is not None and not last.lag_ms:  # That may have ended in its silence.
             last = replace(last, lag_ms=Millis(round(SILENT_SECONDS * 1000)))
         self._changed(replace(last, ready=False, problem=self._no_answer_text()))

@@ -1,5 +1,6 @@
 """The scheduler's state is there, whole and newest, wherever it starts."""
 
+import os
 from collections.abc import Callable
 from functools import partial
 
@@ -250,3 +251,17 @@ def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mo
     until(lambda: "the array burnt" in host.log.read_text(), PATIENCE, host.tail)
     pool.everywhere(pool.grown())
     pool.lab.never_two()
+
+
+@proves("standby_damaged")
+def test_status_shows_how_far_a_long_copy_is(replicated: Replicated, mode: str) -> None:
+    """On the leader, too."""
+    pool = replicated(mode, REPLICATION_RATE_LIMIT="1 MB")
+    leader = pool.running()
+    (pool.state(leader) / "large").write_bytes(os.urandom(64 << 20))
+
+    def percent() -> int | None:
+        return pool.copies(leader)[pool.lab.peers(leader)[0].name]["fetched_percent"]
+
+    assert until(percent, pool.lab.pool.bound, leader.tail) < 100
+    assert ", copying " in leader.cli("status").stdout

@@ -209,6 +209,13 @@ class Snapped:
 
 
 @dataclass(frozen=True, slots=True)
+class Fetching:
+    """Every second while a Fetch runs: how much of the missing content is here."""
+
+    percent: int
+
+
+@dataclass(frozen=True, slots=True)
 class Fetched:
     """Answers Fetch: it is here whole, verified and durable; the live files are untouched."""
 
@@ -321,6 +328,7 @@ Event = (
     | Looked
     | Marked
     | Snapped
+    | Fetching
     | Fetched
     | Installed
     | Restored

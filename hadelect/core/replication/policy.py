@@ -37,6 +37,7 @@ from hadelect.core.replication.events import (
     Event,
     Failed,
     Fetched,
+    Fetching,
     Flush,
     Found,
     HadGone,
@@ -130,6 +131,8 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
             on_checked(rules, state, event)
         case Changed():
             on_changed(state, event)
+        case Fetching():
+            state.job = replace(state.job, percent=event.percent)
         case Looked() | Marked() | Snapped() | Fetched() | Installed() | Restored() | Failed():
             results.on_result(rules, state, event)
         case Told() | HadGone() | Prepare() | Flush() | Unwanted():

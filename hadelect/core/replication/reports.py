@@ -76,6 +76,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         led=state.had.told.term,
         unreachable=lines.unreachable(rules, state),
         warnings=tuple([text for one in state.warned for text in one.texts]),
+        fetched_percent=state.job.percent,
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

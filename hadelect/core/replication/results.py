@@ -47,7 +47,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
     work = state.job.work
     if work is None or work.id != event.id:
         return  # Not the answer to the running work.
-    state.job = replace(state.job, work=None)
+    state.job = replace(state.job, work=None, percent=None)
     if not isinstance(event, Failed | Fetched):
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
     match event:

@@ -162,6 +162,7 @@ class Job:
     since: Millis = LONG_AGO  # When it began.
     covers: Millis = LONG_AGO  # It includes all writes before this instant.
     unwanted: bool = False  # It was cancelled.
+    percent: int | None = None  # How far it is, if it is a long Fetch.
     serial: int = 0  # The id of the last work of this run.
     again_at: Millis = LONG_AGO  # No work on our own files before then …
     failures: int = 0  # … because so many pieces in a row failed, …

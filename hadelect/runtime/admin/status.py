@@ -622,6 +622,7 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             problem=replica.problem,
             unreachable=[name for name, _ in replica.unreachable],
             warnings=replica.warnings,
+            fetched_percent=replica.fetched_percent,
         )
     )
 
@@ -639,6 +640,7 @@ def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
         "problem": told.problem,
         "unreachable": list(told.unreachable),
         "warnings": list(told.warnings),
+        "fetched_percent": told.fetched_percent if told.HasField("fetched_percent") else None,
     }
 
 

@@ -225,6 +225,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
             for name, because in replica.unreachable
         ],
         warnings=fit_warnings(replica.warnings),
+        fetched_percent=replica.fetched_percent,
     )
 
 
@@ -257,6 +258,7 @@ def put_version(version: Version | None) -> replication_pb2.Version | None:
 def take_replica(said: replication_pb2.Replica) -> Replica:
     """Raises ProtocolError."""
     bounded(len(said.unreachable), "unreachable", MAX_PEERS)
+    is_fetching = said.HasField("fetched_percent")
     return Replica(
         version=take_version(said.version) if said.HasField("version") else None,
         known=take_version(said.known) if said.HasField("known") else None,
@@ -269,6 +271,7 @@ def take_replica(said: replication_pb2.Replica) -> Replica:
             for one in said.unreachable
         ),
         warnings=fit_warnings(said.warnings),
+        fetched_percent=min(said.fetched_percent, 100) if is_fetching else None,
     )
 
 

@@ -236,6 +236,19 @@ def test_a_fetch_ends_when_leadership_begins() -> None:
     assert pool.live(B) == [1]
 
 
+def test_a_long_fetch_is_reported_until_it_ends() -> None:
+    pool = leading()
+    pool.daemons[A].write(2)
+    pool.daemons[A].do_work()
+    while pool.deliver():
+        pass
+    standby = pool.daemons[B]
+    standby.feed(events.Fetching(40))
+    assert standby.state.sent.report.fetched_percent == 40
+    pool.run()
+    assert standby.state.sent.report.fetched_percent is None
+
+
 # --- damaged copies ---
 
 

@@ -219,6 +219,7 @@ def test_copies_of_the_state() -> None:
         "problem": "",
         "unreachable": [],
         "warnings": [],
+        "fetched_percent": None,
     }
     later = status_dict(status_of(FACTS, {}, state, Millis(NOW + 500)))["members"]
     assert later[1]["replica"]["lag_seconds"] == 100.5
