@@ -54,6 +54,25 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
     pool.lab.never_two()
 
 
+@proves("state_emptied")
+@pytest.mark.parametrize("before", ["nothing", "a purge"])
+def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, before: str) -> None:
+    """Although only one version is kept, and although one before it had more files."""
+    pool = keyed(mode, REPLICATION_KEEP=1)
+    leader, scripts = pool.running(scripts=60), 60
+    if before == "a purge":
+        scripts = 40
+        for number in range(scripts, 60):
+            (pool.state(leader) / "scripts" / str(number)).unlink()
+        pool.have_scripts(scripts)
+    with pool.quiet():
+        delete_content(pool.state(leader))
+        pool.have_scripts(0)
+    for host in pool.lab.hosts:
+        alarm_of(host)
+        assert scripts in [scripts_in(copy.files) for copy in pool.alarms(host)]
+
+
 def end_scheduler(leader: Host) -> None:
     """In a pause, by hand."""
     leader.kill(Part.CONTROLLEE)
