@@ -112,7 +112,7 @@ def failover(effort: Effort, found: Found) -> None:
     scores = list(contest(effort.trials, effort.long, effort.against, effort.minutes))
     found.trials += [trial for score in scores for trial in score.trials]
     found.failed += [line for score in scores for line in score.failed]
-    found.rows += bench_failover.rows(found.trials)
+    found.rows += [*bench_failover.main_goals(found.trials), *bench_failover.rows(found.trials)]
 
 
 def growth(effort: Effort, found: Found) -> None:

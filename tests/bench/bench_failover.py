@@ -8,19 +8,18 @@ import statistics
 from collections.abc import Iterator, Mapping, Sequence
 
 from tests.bench.blows import PLANNED, REVERSIBLE, Blow, Trial
-from tests.bench.contest import COMMIT, FLOOR, counterpart
-from tests.bench.table import NOTHING, ZERO, Goal, Row, ratio, row
+from tests.bench.contest import COMMIT, FLOOR, MODES, counterpart
+from tests.bench.table import NOTHING, ZERO, Goal, Row, main_goal, ratio, row
 from tests.e2e.lab import Pool
+
+QUICKEST_PEER = "keepalived 0.1 s"
+FLOOR_GOALS = {Blow.DAEMON: Goal(median=5), Blow.HANDOVER: Goal(median=4)}
 
 
 def goal(system: str, blow: Blow) -> Goal:
-    """Of the failover, or of the gap where the move is planned."""
-    if not system.startswith("hadelect"):
+    """In milliseconds. Those that are ratios: main_goals()."""
+    if not system.startswith("hadelect") or blow in {Blow.DAEMON, *PLANNED}:
         return NOTHING
-    if blow is Blow.DAEMON:
-        return Goal(median=12, p99=40)
-    if blow in PLANNED:
-        return Goal(median=10)
     if blow in {Blow.SUPERVISOR, Blow.INIT}:
         return Goal(median=100)
     return Goal(median=round(Pool(preset=system.partition(", ")[2]).lease * 1010 + 25))
@@ -49,15 +48,34 @@ def rows(trials: Sequence[Trial]) -> Iterator[Row]:
             yield from _rows(system, blow, ours) if ours else ()
 
 
+def main_goals(trials: Sequence[Trial]) -> Iterator[Row]:
+    """Those for which both sides were measured."""
+
+    def times(system: str, blow: Blow) -> list[float]:
+        return [judged(it) for it in trials if (it.system, it.blow) == (system, blow)]
+
+    def against(what: str, ours: list[float], base: list[float], limit: Goal) -> Iterator[Row]:
+        if ours and base:
+            yield main_goal(what, "x", [it / statistics.median(base) for it in ours], limit)
+
+    floor = times(FLOOR, Blow.DAEMON)
+    for blow, limit in FLOOR_GOALS.items():
+        ours = [it for mode in MODES for it in times(f"hadelect {mode}", blow)]
+        yield from against(f"{blow.value}, against the floor", ours, floor, limit)
+    ours, peer = times("hadelect majority, fastest", Blow.CUT), times(QUICKEST_PEER, Blow.CUT)
+    yield from against(f"link cut, fastest, against {QUICKEST_PEER}", ours, peer, Goal(median=1))
+
+
 def _rows(system: str, blow: Blow, ours: Sequence[Trial]) -> Iterator[Row]:
     name = f"{system}: {blow.value}"
     yield Row(
-        f"{name}, time without a scheduler" if blow in PLANNED else f"{name} -> new exec",
+        f"{name}, time without a scheduler" if blow in PLANNED else name,
         "ms",
         tuple(map(judged, ours)),
         goal(system, blow),
         blow=blow.name if system.startswith("hadelect") else "",
         floored=blow not in REVERSIBLE,
+        is_main=blow is Blow.CUT and system.startswith("hadelect"),
     )
     if blow not in PLANNED:
         yield row("  without a scheduler", "ms", [trial.gap for trial in ours])

@@ -1,18 +1,18 @@
 """What a member costs while nothing happens, and how soon a started one takes part."""
 
-import os
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.bench import bare
 from tests.bench.system_hadelect import running, shipped
-from tests.bench.table import Goal, Row, row
+from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e import lan
 from tests.e2e.host import Host
 from tests.e2e.lab import until
 
-TICKS = os.sysconf("SC_CLK_TCK")
+CPU_GOAL, MEMORY_GOAL = Goal(median=1.2), Goal(median=1.5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,8 @@ def usage(host: Host) -> Usage:
 
 
 def _cpu(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    """Seconds, by the CPU clock of that process."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def _memory(pid: int, *fields: str) -> float:
@@ -92,23 +92,26 @@ def peace(hosts: Sequence[Host], seconds: float) -> list[Peace]:
 
 
 def idle(mode: str, seconds: float) -> list[Row]:
-    """CPU, memory and packets of every member over `seconds` of peace."""
-    rows: list[Row] = []
-    with running(shipped(mode)) as lab:
+    """CPU, memory and packets of every member, and of a bare gRPC process in the same seconds."""
+    with running(shipped(mode)) as lab, bare.running() as pid:
         leader = lab.settled()
         time.sleep(5)
+        before = _cpu(pid)
         found = dict(zip(lab.hosts, peace(lab.hosts, seconds), strict=True))
+        bare_cpu, bare_mb = 100 * (_cpu(pid) - before) / seconds, _memory(pid, "Rss")
+    cpu, memory = found[leader].cpu / bare_cpu, found[leader].after.alone_mb / bare_mb
+    rows = [
+        main_goal(f"idle leader's CPU, {mode}, against bare gRPC", "x", [cpu], CPU_GOAL),
+        main_goal(f"idle leader's memory, {mode}, against bare gRPC", "x", [memory], MEMORY_GOAL),
+        row("bare gRPC: CPU of one core", "%", [bare_cpu]),
+        row("bare gRPC: RSS", "MB", [bare_mb]),
+    ]
     for role, hosts in ((f"leader, {mode}", [leader]), (f"standby, {mode}", lab.peers(leader))):
         costs = [found[host] for host in hosts]
         rows += [
-            row(f"idle {role}: CPU of one core", "%", [c.cpu for c in costs], Goal(median=0.5)),
-            row(f"idle {role}: PSS", "MB", [c.after.pss_mb for c in costs], Goal(median=45)),
-            row(
-                "  if no page were shared",
-                "MB",
-                [c.after.alone_mb for c in costs],
-                Goal(median=45),
-            ),
+            row(f"idle {role}: CPU of one core", "%", [c.cpu for c in costs]),
+            row(f"idle {role}: PSS", "MB", [c.after.pss_mb for c in costs]),
+            row("  if no page were shared", "MB", [c.after.alone_mb for c in costs]),
             row("  RSS of its processes, added up", "MB", [c.after.rss_mb for c in costs]),
             row(f"idle {role}: packets in and out", "1/s", [c.packets for c in costs]),
         ]
@@ -128,7 +131,7 @@ def start(trials: int) -> list[Row]:
             until(lambda: _ready(standby), 30, lambda: "never ready")
             took.append((time.monotonic() - began) * 1000)
             lab.settled(within=60)
-    return [row("start -> /ready", "ms", took, Goal(median=400))]
+    return [row("start -> /ready", "ms", took)]
 
 
 def _ready(host: Host) -> bool:

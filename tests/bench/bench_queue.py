@@ -12,7 +12,7 @@ from tests.bench.bench_replication import MEMORY, PATIENCE, job_script, peak_mb,
 from tests.bench.lives import Schedulers
 from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
-from tests.bench.table import NOTHING, Goal, Row, row
+from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab, Pool, until
 from tests.e2e.replicas import replicating
@@ -66,16 +66,23 @@ def _rows(lab: Lab, amount: Amount) -> Iterator[Row]:
         _at_rest(lab)
         costs = [_cpu_of_change(leader, standby, next(numbers)) for _ in range(amount.changes)]
         first = first or statistics.median(costs)
-        name = f"replication: {jobs} jobs"
-        yield row(f"{name}, one more: the standby's CPU", "ms", costs)
-        ratio = statistics.median(costs) / first
-        yield row(f"  against {amount.jobs[0]} jobs", "x", [ratio], GOALS.get(jobs, NOTHING))
-        yield row("  peak RSS", "MB", [peak_mb(leader), peak_mb(standby)], MEMORY)
+        name = f"{jobs:,} jobs"
+        yield row(f"{name}: the standby's CPU for one more", "ms", costs)
+        if jobs in GOALS:
+            what = f"{name}: the standby's CPU for one more, against {amount.jobs[0]:,} jobs"
+            yield main_goal(what, "x", [statistics.median(costs) / first], GOALS[jobs])
+            yield main_goal(
+                f"{name}: peak memory", "MB", [peak_mb(leader), peak_mb(standby)], MEMORY
+            )
         if jobs == JUDGED:
             lags = _stream(leader, standby, numbers, amount.stream_seconds)
-            yield row(f"{name}, {JOBS_A_SECOND} more a second -> live", "ms", lags, Goal(p99=1000))
+            yield main_goal(
+                f"{name}: lag at {JOBS_A_SECOND} more a second", "ms", lags, Goal(p99=1000)
+            )
             gaps = [_move(lab, jobs) for _ in range(amount.moves)]
-            yield row(f"{name}, handover: no scheduler for", "ms", gaps, Goal(median=500))
+            yield main_goal(
+                f"{name}: handover, time without a scheduler", "ms", gaps, Goal(median=500)
+            )
 
 
 def _heads(lab: Lab) -> tuple[Host, Host]:

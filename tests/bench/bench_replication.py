@@ -20,7 +20,7 @@ from pathlib import Path
 from tests.bench.alives import Listener, lateness
 from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
-from tests.bench.table import Goal, Row, row
+from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, environment
 from tests.e2e.lab import Lab, Pool, until
 from tests.e2e.replicas import PORT, replicating
@@ -69,20 +69,24 @@ def measure(amount: Amount) -> list[Row]:
     return _rows(amount, found)
 
 
+def against_rsync(what: str, factor: float, goal: Goal) -> Row:
+    return main_goal(f"first copy of {what}, against rsync", "x", [factor], goal)
+
+
 def _rows(amount: Amount, found: Found) -> list[Row]:
     large, small = f"replication: {amount.size} MiB", f"replication: {amount.files} small files"
     first, append, many = found.by_rsync
     return [
+        against_rsync(f"{amount.size} MiB", found.first / first, Goal(median=1.3)),
+        against_rsync(f"{amount.files:,} small files", found.many / many, Goal(median=4)),
         row(f"{large}, first copy -> live there", "s", [found.first]),
-        row("  against rsync", "x", [found.first / first], Goal(median=1.3)),
         row("  since its first byte came", "s", [found.travelled]),
         row("  rsync and sync", "s", [first]),
         row("  cp and sync, on one disk", "s", [found.by_cp[0]]),
-        row(f"{large}, 1 MiB appended -> live there", "ms", found.appended, Goal(median=300)),
+        row(f"{large}, 1 MiB appended -> live there", "ms", found.appended),
         row("  sent", "MiB", found.sent, Goal(median=1.1)),
         row("  rsync and sync", "ms", [append * 1e3]),
         row(f"{small} -> live there", "s", [found.many]),
-        row("  against rsync", "x", [found.many / many], Goal(median=4)),
         row("  rsync and sync", "s", [many]),
         row("  cp and sync, on one disk", "s", [found.by_cp[1]]),
         row(f"replication: {amount.jobs} jobs, one of 20 more a second -> live", "ms", found.busy),

@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 
-from tests.bench.table import ZERO, Goal, Row, row
+from tests.bench.table import ZERO, Row, row
 
 SUMMARY = re.compile(r"(\d+) x real time, \d+ steps, (\d+) violations")
 
@@ -13,7 +13,7 @@ def measure(runs: int, seeds: int) -> list[Row]:
     """Virtual time per real time of each run, all cores; every run lives days of its own."""
     speeds, violations = zip(*(_run(run * seeds, seeds) for run in range(runs)), strict=True)
     return [
-        row(f"simulator, {seeds} days a run", "x real time", speeds, Goal(least=1000)),
+        row(f"simulator, {seeds} days a run", "x real time", speeds),
         row("  broken promises", "", violations, ZERO),
     ]
 

@@ -27,7 +27,6 @@ def measure(trials: int) -> list[Row]:
             "SIGKILL of the daemon -> tree dead -> notice",
             "ms",
             notices,
-            Goal(median=5),
             floored=True,
         ),
         *rows,

@@ -29,7 +29,7 @@ mpl.rcParams["font.size"] = 9
 
 def failovers(trials: Sequence[Trial], path: Path) -> None:
     """One panel per blow, one line per system."""
-    systems = [s for s in dict.fromkeys(t.system for t in trials) if s != FLOOR and "fast" not in s]
+    systems = [s for s in dict.fromkeys(t.system for t in trials) if _is_shown(s)]
     floor = [trial.failover for trial in trials if trial.system == FLOOR]
     figure = Figure(figsize=(10, 8.2), layout="constrained")
     axes = figure.subplots(3, 2, sharex=True, sharey=True).flatten()
@@ -39,10 +39,14 @@ def failovers(trials: Sequence[Trial], path: Path) -> None:
         if floor:
             panel.axvline(statistics.median(floor), color="grey", linestyle=":", linewidth=1)
     for panel in (axes[3], axes[4]):
-        panel.set_xlabel("from the blow to the next scheduler (ms)")
+        panel.set_xlabel("from the fault to the next scheduler (ms)")
         panel.tick_params(labelbottom=True)
     _legend(axes[5])
     figure.savefig(path, metadata={"Date": None})
+
+
+def _is_shown(system: str) -> bool:
+    return system == "hadelect majority, fastest" or (system != FLOOR and "fast" not in system)
 
 
 def _panel(panel: Axes, trials: Sequence[Trial], systems: Sequence[str]) -> None:
@@ -59,7 +63,7 @@ def _panel(panel: Axes, trials: Sequence[Trial], systems: Sequence[str]) -> None
     for line, system in enumerate(systems):
         ours = [trial for trial in trials if trial.system == system]
         if not ours:
-            panel.text(1.3, line, "does not apply", va="center", color="0.55", fontsize=8)
+            panel.text(1.3, line, "not measured", va="center", color="0.55", fontsize=8)
             continue
         colour = next(c for name, c in COLOURS.items() if system.startswith(name))
         for trial in ours:

@@ -54,6 +54,7 @@ class Row:
     goal: Goal = NOTHING
     blow: str = ""  # Name of a Blow: peers that took the same one are what it is compared to.
     floored: bool = False  # Whether the floor is, too.
+    is_main: bool = False  # performance.md shows it even if its goal is met.
 
     @property
     def met(self) -> bool | None:
@@ -70,6 +71,10 @@ def row(
     what: str, unit: str, values: Sequence[float], goal: Goal = NOTHING, *, floored: bool = False
 ) -> Row:
     return Row(what, unit, tuple(values), goal, floored=floored)
+
+
+def main_goal(what: str, unit: str, values: Sequence[float], goal: Goal) -> Row:
+    return Row(what, unit, tuple(values), goal, is_main=True)
 
 
 def ratio(value: float, base: float) -> float | None:

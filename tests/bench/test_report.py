@@ -2,15 +2,14 @@
 
 import math
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.bench import report, results
+from tests.bench import report, report_texts, results
 from tests.bench.__main__ import Effort, Found, timed, told, told_apart
-from tests.bench.bench_failover import bases, ratios, rows
+from tests.bench.bench_failover import bases, main_goals, ratios, rows
 from tests.bench.bench_growth import Size
 from tests.bench.blows import Blow, Trial
 from tests.bench.contest import FLOOR, plan
@@ -66,7 +65,7 @@ def test_results_survive_the_file(found: Results, tmp_path: Path) -> None:
 
 def test_a_row_is_compared_with_who_took_the_same_blow() -> None:
     """A crash with crashes by failover, a planned move with planned moves by its gap."""
-    crash = named(f"{OURS}: daemon killed -> new exec")
+    crash = named(f"{OURS}: daemon killed")
     assert ratios(crash, TRIALS) == {PEER: 12 / 3000, FLOOR: 3.0}
     move = named(f"{OURS}: SIGTERM, time without a scheduler")
     assert ratios(move, TRIALS) == {PEER: 20 / 600, FLOOR: 5.0}
@@ -83,95 +82,61 @@ def test_what_nobody_promised_is_not_judged() -> None:
 
 
 def section(page: str, title: str) -> list[str]:
-    def lines() -> Iterator[str]:
-        inside = False
-        for line in page.splitlines():
-            if line.startswith("## "):
-                inside = line == f"## {title}"
-            elif inside and line:
-                yield line
-
-    return list(lines())
+    return page.partition(f"## {title}\n\n")[2].partition("\n\n## ")[0].splitlines()
 
 
-def test_a_miss_is_said_first_and_in_the_table(found: Results) -> None:
-    """Median 20 where 10 was promised: under "Not met", and loud among the goals."""
-    page = report.page(found)
-    what = f"{OURS}: SIGTERM, time without a scheduler"
-    said = f"- MISSED: {what}: median 20.0, p99 20.0 ms; goal: median ≤ 10"
-    assert section(page, "Not met") == [said]
-    lines = section(page, "Failover and handover")
-    (line,) = [line for line in lines if line.startswith("| SIGTERM | median ≤ 10 | 20.0 |")]
-    assert "| **MISSED** | 20.0 | 0 | 1 | 5.0 | 0.033 |" in line
-    assert sum("**MISSED**" in line for line in page.splitlines()) == 1
+def goals(found: Results, *given: Row) -> list[str]:
+    return section(report.page(replace(found, rows=given)), "Goals")[2:]
 
 
-def test_a_line_that_goes_on_is_named_in_full(found: Results) -> None:
-    """Away from its table, "two at once" says of whom; in it, it is loud."""
-    overlapping = trial(OURS, Blow.DAEMON, 10.0, overlap=2.0)
-    missed = replace(found, rows=tuple(rows([overlapping])), trials=(overlapping,))
-    page = report.page(missed)
-    (said,) = section(page, "Not met")
-    assert "| met | 1.00 | **2.00 MISSED** | 1 |" in page
-    assert said.startswith(f"- MISSED: {OURS}: daemon killed: two at once: median 2.00")
+def test_picture_and_peers_come_first(found: Results) -> None:
+    """Who left its scheduler alive, and who never took over."""
+    first = report.page(found).partition("\n## ")[0].splitlines()
+    assert f"| {OURS} | 12.0 |  |  |  | 20.0 |" in first
+    assert f"| {PEER} | 3000 **two** |  |  | never | 600 |" in first
+    assert "| floor | 4.00 |  |  |  |  |" in first
 
 
-def test_all_met_is_said(found: Results) -> None:
-    """An empty list could be a mistake."""
-    calm = replace(found, rows=(row("x", "ms", [1], Goal(median=2)),))
-    assert section(report.page(calm), "Not met") == ["Every goal was met."]
+def test_main_goals_are_ratios_in_one_run(found: Results) -> None:
+    trials = (*TRIALS, trial(OURS, Blow.HANDOVER, 500.0, gap=20.0))
+    crash, handover = goals(found, *main_goals(trials))
+    assert crash == "| daemon killed, against the floor | 5 x | 3.00 x | met |"
+    assert handover.startswith("| handover, against the floor | 4 x | 5.00 x | **Missed.** ")
+
+
+def test_a_missed_goal_is_one_row_with_its_reason(found: Results, monkeypatch) -> None:
+    monkeypatch.setitem(report_texts.REASONS, "slow", "It waits.")
+    given = (row("slow", "ms", [1, 1, 3], Goal(p99=2)), row("quick", "ms", [1], Goal(median=2)))
+    assert goals(found, *given) == ["| slow | 2 ms | 3.00 ms | **Missed.** It waits. |"]
+
+
+def test_two_at_once_is_a_missed_goal(found: Results) -> None:
+    (line,) = goals(found, *rows([trial(OURS, Blow.DAEMON, 10.0, overlap=2.0)]))
+    assert line.startswith(f"| {OURS}: daemon killed: two at once | 0 ms | 2.00 ms | **Missed.**")
 
 
 def test_a_failed_trial_is_said(found: Results) -> None:
     """A trial that could not be judged is not silently missing."""
-    failed = replace(found, rows=(), failed=("hadelect none, link cut: did not settle",))
-    assert "did not settle" in "\n".join(section(report.page(failed), "Not met"))
+    failed = replace(found, failed=("hadelect none, link cut: did not settle",))
+    assert "did not settle" in goals(failed)[0]
     assert "FAILED: hadelect none" in told(failed)
-
-
-def test_peers_are_shown_with_their_overlaps(found: Results) -> None:
-    """Who left its scheduler alive, who never took over; the goals are hadelect's alone."""
-    page = report.page(found)
-    beside = section(page, "Beside its peers")
-    assert "| daemon killed | 0 | **goes on** (1 of 1) |" in beside
-    assert "| daemon killed | 12.0 / 14.0 | 3000 / 3000 |" in beside
-    assert "| daemon frozen |  | never / never |" in beside
-    assert f"- {PEER}: 3 trials, in 1 two schedulers at once, in 1 nobody took over" in beside
-    costs = section(page, "Cost, start, watchers, simulator")
-    assert [line.split(" | ")[0] for line in costs[2:]] == [
-        "| floor: SIGKILL -> TCP EOF -> posix_spawn",
-        "| idle leader: CPU of one core",
-    ]
 
 
 def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
     """It has no goals and a table of its own; the rest of the page does not name it."""
     same, other = "commit abc majority", "commit abc none"
     trials = (*TRIALS, trial(same, Blow.DAEMON, 16.0), trial(other, Blow.DAEMON, 99.0))
-    crash = named(f"{OURS}: daemon killed -> new exec")
+    crash = named(f"{OURS}: daemon killed")
     assert ratios(crash, trials) == {PEER: 12 / 3000, FLOOR: 3.0, same: 0.75}
     page = report.page(replace(found, rows=tuple(rows(trials)), trials=trials))
-    line = f"| {OURS} | daemon killed | 12.0 / 14.0 (3) | 16.0 / 16.0 (1) | 0.75 |"
-    assert section(page, "Beside commit abc")[-1] == line
+    line = f"| {OURS}: daemon killed | 12.0 | 16.0 | 0.75 |"
+    assert section(page, "Beside commit abc")[2:] == [line]
     assert same not in page
-
-
-def test_copies_are_a_table_of_their_own(found: Results) -> None:
-    """Replication stands beside rsync, not among what the election costs."""
-    copies = (row("replication: first copy", "s", [3.0]), row("  rsync and sync", "s", [2.0]))
-    text = report.page(replace(found, rows=(*copies, *found.rows)))
-    costs, table = text.index("## Cost"), text.index("## Replication")
-    assert "| first copy | - | s | 3.00 |" in text[table:]
-    assert "| &nbsp;&nbsp; rsync and sync | - | s | 2.00 |" in text[table:]
-    assert "idle leader" in text[costs:table]
-    assert "rsync and sync" not in text[costs:table]
-    assert "## Replication" not in report.page(found)
 
 
 def test_growth_is_a_table(found: Results) -> None:
     """One line per size, the mean of the standbys."""
-    lines = section(report.page(found), "How cost grows with the members")
-    assert "| 3 | 0.50 | 0.35 | 12.0 | 6.00 | never / never | 0 |" in lines
+    assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "Growth")
 
 
 @pytest.mark.full
@@ -186,9 +151,10 @@ def test_the_page_and_its_pictures(found: Results, tmp_path: Path) -> None:
 
 def test_the_terminal_names_ratios_and_misses(found: Results) -> None:
     """One line per row, the peers' ratios beside it."""
-    text = told(found)
+    text = told(replace(found, rows=(*found.rows, row("slow", "ms", [3], Goal(median=2)))))
+    assert next(it for it in text.splitlines() if it.startswith("slow")).endswith("MISSED")
     line = next(line for line in text.splitlines() if line.startswith(f"{OURS}: SIGTERM"))
-    assert line.split()[-3:] == ["5.0", "0.033", "MISSED"]
+    assert line.split()[-2:] == ["5.0", "0.033"]
 
 
 def test_a_part_that_fails_costs_only_itself() -> None:
