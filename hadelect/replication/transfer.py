@@ -6,7 +6,8 @@ import dataclasses
 import itertools
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import aclosing
 from secrets import compare_digest
 from typing import Any, TypeVar
 
@@ -291,6 +292,8 @@ BLOCKS = "/hadelect.v1.Replication/Blocks"
 IDLE_SECONDS = 15.0  # A rate-limited sender sends something every KEEPALIVE_SECONDS.
 REQUEST_BYTES = 32 * 1024  # Of the paths in one request for blocks.
 
+Blocks = list[tuple[BlockRef, bytes | memoryview]]
+
 
 class PeerError(Exception):
     """The peer does not answer, or sent invalid data."""
@@ -387,12 +390,13 @@ class Downloads:
         incoming: IncomingVersion | None = None
         ended = whole = False
         try:
-            async for data in self._answers(channel, CHANGES, request):
-                part = wire.parsed(pb.ChangesPart, data, 4 * LIST_BYTES)
-                if incoming is None:
-                    incoming = await self._begin(part, line, base)
-                await self._take_entries(incoming, part)
-                ended = part.last
+            async with aclosing(read_ahead(self._answers(channel, CHANGES, request))) as answers:
+                async for data in answers:
+                    part = wire.parsed(pb.ChangesPart, data, 4 * LIST_BYTES)
+                    if incoming is None:
+                        incoming = await self._begin(part, line, base)
+                    await self._take_entries(incoming, part)
+                    ended = part.last
             if incoming is None or not ended:
                 raise Refused("its entries break off")
             whole = True
@@ -432,50 +436,65 @@ class Downloads:
         wanted = await worker.do(lambda: BlockRequests(incoming))
         assert self.progress is not None
         self.progress.of = incoming.bytes_missing
-        while refs := await worker.do(wanted.next):
-            request = pb.BlocksRequest(
-                asker=asker,
-                version=put_version(line.version),
-                wanted=[wire.put_ref(ref) for ref in refs],
-                zstd=True,
-            )
-            async for data in self._answers(channel, BLOCKS, request):
-                found = wire.take_pieces(data, refs)
-                await self._put(incoming, refs[: len(found)], found)
-                refs = refs[len(found) :]
+        request = pb.BlocksRequest(asker=asker, version=put_version(line.version), zstd=True)
+        async with aclosing(read_ahead(self._blocks(channel, request, wanted))) as parts:
+            async for part in parts:
+                await self._put(incoming, part)
+
+    async def _blocks(
+        self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
+    ) -> AsyncGenerator[Blocks, None]:
+        """A request is listed early: later, the store's thread is busy with the part before it."""
+        following = await self._deps.worker.do(wanted.next)
+        while refs := following:
+            following, is_listed = [], False
+            request.ClearField("wanted")
+            request.wanted.extend(map(wire.put_ref, refs))
+            async with aclosing(self._answers(channel, BLOCKS, request)) as answers:
+                async for data in answers:
+                    if not is_listed:
+                        following, is_listed = await self._deps.worker.do(wanted.next), True
+                    found = wire.take_pieces(data, refs)
+                    yield list(zip(refs, found, strict=False))
+                    refs = refs[len(found) :]
             if refs:
                 raise Refused(f"its blocks break off, {len(refs)} pieces are missing")
 
-    async def _put(
-        self, incoming: IncomingVersion, refs: list[BlockRef], found: Sequence[bytes | memoryview]
-    ) -> None:
-        await self._deps.worker.do(lambda: incoming.blocks(zip(refs, found, strict=True)))
+    async def _put(self, incoming: IncomingVersion, part: Blocks) -> None:
+        await self._deps.worker.do(lambda: incoming.blocks(part))
         assert self.progress is not None
-        self.progress.got += sum(map(len, found))
+        self.progress.got += sum(len(data) for _, data in part)
         self.changed()
 
     # --- Entries and blocks ---
 
     async def _answers(
         self, channel: grpc.aio.Channel, method: str, request: Any
-    ) -> AsyncIterator[bytes]:
+    ) -> AsyncGenerator[bytes, None]:
         """The messages of the answer. Raises PeerError, and what gRPC raises."""
-        ask: Any = channel.unary_stream(method, request_serializer=type(request).SerializeToString)
-        call = ask(request)
-        loop = asyncio.get_running_loop()
-        reading = loop.create_task(_next_of(call))
+        ask: Any = channel.unary_stream(method)
+        call = ask(request.SerializeToString())
         try:
-            while isinstance(data := await reading, bytes):
-                reading = loop.create_task(_next_of(call))  # Read ahead.
-                if not data:  # A keepalive.
-                    continue
-                self._deps.metrics.got(len(data))
-                await self._deps.rate_in.take(len(data))
-                yield data
+            while isinstance(data := await _next_of(call), bytes):
+                if data:  # Otherwise it is a keepalive.
+                    self._deps.metrics.got(len(data))
+                    await self._deps.rate_in.take(len(data))
+                    yield data
         finally:
-            reading.cancel()
-            await asyncio.gather(reading, return_exceptions=True)
             call.cancel()
+
+
+async def read_ahead(source: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
+    """Fetches the next item while the caller stores this one, so both daemons work at once."""
+    reading = asyncio.ensure_future(anext(source, None))
+    try:
+        while (item := await reading) is not None:
+            reading = asyncio.ensure_future(anext(source, None))
+            yield item
+    finally:
+        reading.cancel()
+        await asyncio.gather(reading, return_exceptions=True)
+        await source.aclose()
 
 
 async def _next_of(call: Any) -> Any:
