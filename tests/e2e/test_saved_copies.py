@@ -67,7 +67,7 @@ def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, befo
         pool.have_scripts(scripts)
     with pool.quiet():
         delete_content(pool.state(leader))
-        pool.have_scripts(0)
+    pool.have_scripts(0)
     for host in pool.lab.hosts:
         alarm_of(host)
         assert scripts in [scripts_in(copy.files) for copy in pool.alarms(host)]
