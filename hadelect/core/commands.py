@@ -7,6 +7,8 @@ from hadelect.core.queries import reaches
 from hadelect.core.state import Candidacy, Check, Draft, PeerView, Phase, ResignState, State
 from hadelect.core.vocabulary import (
     NO_TERM,
+    OF_STATE,
+    PLANNED,
     Cause,
     CommandKind,
     ControlleeState,
@@ -29,7 +31,12 @@ from hadelect.core.vocabulary import (
 #    start or planned stop are cancelled; HAD_POST_STOP follows.
 # 4. Without hooks, the functions here add nothing.
 
-OF_A_LEADERSHIP = (CommandKind.PRE_START, CommandKind.POST_START, CommandKind.PRE_STOP)
+OF_A_LEADERSHIP = (
+    CommandKind.PRE_START,
+    CommandKind.POST_START,
+    CommandKind.PRE_STOP,
+    CommandKind.COMPARE_STATE,
+)
 
 
 def ask(
@@ -78,6 +85,9 @@ def cancel_hooks(state: Draft) -> None:
     if running and running.errand in OF_A_LEADERSHIP and not hooks.unwanted:
         state.hooks = replace(state.hooks, unwanted=True)
         state.do(Cancel(running.id))
+        if running.errand in OF_STATE:  # No answer comes, and no process has to end.
+            state.hooks = replace(state.hooks, running=None, unwanted=False)
+            begin_next(state)
 
 
 # --- Hooks around the controllee's start and stop ---
@@ -105,10 +115,22 @@ def start_now(rules: Rules, state: Draft) -> None:
 
 
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Planned stop, after HAD_PRE_STOP if the controllee runs."""
+    """Planned stop, after HAD_PRE_STOP if the controllee runs.
+
+    The files of a long queue take a second to compare. That comes first, while it still serves.
+    """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
     mark_stopping(state)
+    is_copied = state.replica is not None and state.replica.ready
+    if runs and is_copied and leaving.cause in PLANNED and state.hooks.running is None:
+        run = Run(state.next_run_id(), CommandKind.COMPARE_STATE, state.term, leaving.cause)
+        enqueue(state, run)
+    else:
+        stop_compared(rules, state, leaving, runs=runs)
+
+
+def stop_compared(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
     if runs and CommandKind.PRE_STOP in rules.errands:
         ask(rules, state, CommandKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:

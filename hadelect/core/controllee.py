@@ -443,6 +443,11 @@ def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     """The hook ended, and its result still matters."""
+    if run.errand is CommandKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
+        assert state.leaving is not None
+        runs_still = state.controllee.state is ControlleeState.STOPPING
+        commands.stop_compared(rules, state, state.leaving, runs=runs_still)
+        return
     if ran.outcome is not Outcome.DONE:
         state.hooks = replace(state.hooks, failed=(run.errand, run.id))
         state.tell(f"{run.errand.value} failed: {ran.because}", warning=True)

@@ -102,10 +102,11 @@ class CommandKind(Enum):
     FENCE = "HAD_FENCE_COMMAND"
     PREPARE_STATE = "PREPARE_STATE"  # Put the newest state on the live files before a start.
     FLUSH_STATE = "FLUSH_STATE"  # Copy all that the controllee wrote elsewhere before Resign.
+    COMPARE_STATE = "COMPARE_STATE"  # Before a planned stop: do what FLUSH_STATE need not wait for.
 
 
 # Requests to the replication daemon, not commands.
-OF_STATE = (CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE)
+OF_STATE = (CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE, CommandKind.COMPARE_STATE)
 
 
 class Outcome(Enum):

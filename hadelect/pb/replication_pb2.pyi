@@ -106,7 +106,7 @@ class Unreachable(_message.Message):
     def __init__(self, member: _Optional[str] = ..., because: _Optional[str] = ...) -> None: ...
 
 class FromHad(_message.Message):
-    __slots__ = ("pool", "member", "protocol", "told", "prepare", "flush", "cancel", "daemons")
+    __slots__ = ("pool", "member", "protocol", "told", "prepare", "flush", "cancel", "daemons", "compare")
     POOL_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -115,6 +115,7 @@ class FromHad(_message.Message):
     FLUSH_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     DAEMONS_FIELD_NUMBER: _ClassVar[int]
+    COMPARE_FIELD_NUMBER: _ClassVar[int]
     pool: str
     member: str
     protocol: int
@@ -123,7 +124,8 @@ class FromHad(_message.Message):
     flush: Flush
     cancel: Cancel
     daemons: Daemons
-    def __init__(self, pool: _Optional[str] = ..., member: _Optional[str] = ..., protocol: _Optional[int] = ..., told: _Optional[_Union[Told, _Mapping]] = ..., prepare: _Optional[_Union[Prepare, _Mapping]] = ..., flush: _Optional[_Union[Flush, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., daemons: _Optional[_Union[Daemons, _Mapping]] = ...) -> None: ...
+    compare: Compare
+    def __init__(self, pool: _Optional[str] = ..., member: _Optional[str] = ..., protocol: _Optional[int] = ..., told: _Optional[_Union[Told, _Mapping]] = ..., prepare: _Optional[_Union[Prepare, _Mapping]] = ..., flush: _Optional[_Union[Flush, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., daemons: _Optional[_Union[Daemons, _Mapping]] = ..., compare: _Optional[_Union[Compare, _Mapping]] = ...) -> None: ...
 
 class Daemons(_message.Message):
     __slots__ = ("daemons",)
@@ -180,6 +182,12 @@ class Flush(_message.Message):
     term: int
     successor: str
     def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., successor: _Optional[str] = ...) -> None: ...
+
+class Compare(_message.Message):
+    __slots__ = ("id",)
+    ID_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    def __init__(self, id: _Optional[int] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ("id",)

@@ -282,7 +282,7 @@ class Daemon:
             self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
-        self.local.on_leaving = lambda: self._worker.begin(self.store.compare_early)
+        self.local.compare = self._compare
         watched = Watched(
             self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
         )
@@ -298,6 +298,15 @@ class Daemon:
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
+
+    def _compare(self, answer: Callable[[], None]) -> None:
+        loop = asyncio.get_running_loop()
+
+        def compare() -> None:
+            self.store.compare_early()
+            loop.call_soon_threadsafe(answer)
+
+        self._worker.begin(compare)
 
     def _setup_deps(self) -> SetupDeps:
         return SetupDeps(

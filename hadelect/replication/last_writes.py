@@ -7,7 +7,7 @@ each one that was open for writing, also if it was mapped. That leaves:
     a hard link elsewhere   read the files that have several names
     any other change        compare all entries by stat()
 
-The comparison also finds the links. It is made while the scheduler stops.
+The comparison also finds the links. It is made just before the scheduler is stopped.
 """
 
 import math

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import grpc
@@ -58,7 +59,7 @@ class LocalHad:
         self.told = Told(None)
         self._flushing = False
         self.note: Callable[[str], None] = lambda _: None
-        self.on_leaving: Callable[[], None] = lambda: None
+        self.compare: Callable[[Callable[[], None]], None] = lambda answer: answer()
         self.follow_members: Callable[[Members], None] = lambda _: None
 
     @property
@@ -114,7 +115,7 @@ class LocalHad:
             stream.report(self._replica)
         why = "it ended the stream"
         try:
-            await stream.run(self._on_message)
+            await stream.run(partial(self._on_message, stream))
         except ProtocolError as error:
             why = str(error)
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
@@ -129,7 +130,7 @@ class LocalHad:
         self.told, self._flushing = Told(None), False
         self._submit(HadGone())
 
-    def _on_message(self, data: bytes) -> None:
+    def _on_message(self, stream: "HadStream", data: bytes) -> None:
         """Raises ProtocolError."""
         message = parsed(pb.FromHad, data)
         if message.protocol != PROTOCOL:
@@ -143,12 +144,13 @@ class LocalHad:
             self.tell(because, warning=warning)
         if message.HasField("daemons"):
             self.follow_members(take_daemons(message.daemons))
+        if message.HasField("compare"):
+            done = pb.ToHad(done=pb.Done(id=message.compare.id))
+            self.compare(partial(stream.send, done))
         event = event_of(message)
         if event is None:
             return  # Not for the policy, or a message of a later release.
         if isinstance(event, Told):
-            if event.started and event.leaving and not self.told.leaving:
-                self.on_leaving()
             self.told = event
             self._flushing = self._flushing and event.leads
         if isinstance(event, Flush):

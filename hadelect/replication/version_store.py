@@ -379,7 +379,7 @@ class Store:
             return self._take(order)
 
     def compare_early(self) -> None:
-        """The controllee is being stopped: do now what last_snapshot() need not wait for."""
+        """The controllee is about to stop: do now what last_snapshot() need not wait for."""
         with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
             self._last_writes.compare()
 

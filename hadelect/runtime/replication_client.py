@@ -13,6 +13,7 @@ Law 5: the daemon copies to the members that the pool has agreed on, wherever th
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -50,6 +51,7 @@ from hadelect.runtime.net.wire import (
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
 SILENT_SECONDS = 3.0
+COMPARE_SECONDS = 5.0  # A planned stop waits so long at most; daemons of 0.2.0 never answer.
 FIRST_BACKOFF, LONGEST_BACKOFF = 0.05, 1.0  # Seconds between two attempts to connect.
 
 
@@ -101,6 +103,9 @@ class ReplicationClient(Observer):
         if effect.errand is CommandKind.FLUSH_STATE:
             seconds = self._deps.flush_seconds
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
+        if effect.errand is CommandKind.COMPARE_STATE:
+            give_up = partial(self._end, effect.id, Outcome.UNKNOWN, "not done in time")
+            self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, give_up)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
     def cancel(self, effect: Cancel) -> None:
@@ -144,6 +149,8 @@ class ReplicationClient(Observer):
     def _request_for(self, run: Run) -> pb.FromHad:
         if run.errand is CommandKind.FLUSH_STATE:
             return self._envelope(flush=pb.Flush(id=run.id, term=run.term, successor=run.new or ""))
+        if run.errand is CommandKind.COMPARE_STATE:
+            return self._envelope(compare=pb.Compare(id=run.id))
         state = self._deps.look()
         known = put_version(newest_heard(state))
         asked = pb.Prepare(id=run.id, term=run.term, known=known, after=led_before(state))

@@ -546,8 +546,40 @@ def leaving(*hooks: CommandKind) -> Member:
     """A handover to B is under way."""
     own = copy_of(5)
     member = running(own, said=own, rules=replace(RULES, errands=hooks))
-    member.feed(Handover(1, B, "an upgrade"))
+    for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
+        member.feed(CommandFinished(run.id, DONE))
     return member
+
+
+def comparing(*hooks: CommandKind) -> tuple[Member, Run]:
+    own = copy_of(5)
+    member = running(own, said=own, rules=replace(RULES, errands=hooks))
+    effects = member.feed(Handover(1, B, "an upgrade"))
+    assert not of(effects, Stop)
+    assert asked(effects).errand is CommandKind.COMPARE_STATE
+    return member, asked(effects)
+
+
+@pytest.mark.parametrize("outcome", [DONE, FAILED, UNKNOWN])
+def test_the_files_are_compared_while_the_scheduler_still_serves(outcome: Outcome) -> None:
+    member, run = comparing()
+    assert of(member.feed(CommandFinished(run.id, outcome)), Stop)
+
+
+def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
+    """It may turn clients away."""
+    member, run = comparing(CommandKind.PRE_STOP)
+    effects = member.feed(CommandFinished(run.id, DONE))
+    assert asked(effects).errand is CommandKind.PRE_STOP
+    assert not of(effects, Stop)
+
+
+def test_lost_authority_does_not_wait_for_the_comparison() -> None:
+    member, run = comparing()
+    effects = member.wait(4000)
+    assert Cancel(run.id) in effects
+    assert [stop.kill for stop in of(effects, Stop)] == [True]
+    assert member.state.hooks.running is None
 
 
 def test_the_last_state_goes_to_the_successor_before_the_last_word() -> None:

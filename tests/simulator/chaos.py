@@ -359,7 +359,8 @@ class Chaos:
     def _other_commands(self, machine: Machine) -> None:
         """Hooks and the probe come and go; the fence command stays, the bounds know of it."""
         kept = machine.rules.errands
-        drawn = [e for e in CommandKind if e is not CommandKind.FENCE and self.dice.random() < 0.5]
+        fixed = (CommandKind.FENCE, CommandKind.COMPARE_STATE)
+        drawn = [e for e in CommandKind if e not in fixed and self.dice.random() < 0.5]
         errands = tuple(
             e for e in CommandKind if e in drawn or (e is CommandKind.FENCE and e in kept)
         )

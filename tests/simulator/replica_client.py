@@ -30,6 +30,7 @@ SILENT_MS = 3_000
 WORD_MS = 800  # Between two words of the daemon, at the longest.
 DIAL_MS = (1, 1_000)  # Until HAD tries again to reach a daemon that was not there.
 AGAIN_MS = 50
+COMPARE_MS = 20
 EOF_MS = (0, 2)
 SILENT = "the replication daemon does not answer"
 
@@ -83,7 +84,8 @@ class ReplicaClient:
         beside.later(self._from_had.delay(), beside.greet, self._serial)
         self._tell(had)
         for run in self._asked.values():
-            self._say(self._question(had, run))
+            if run.errand is not CommandKind.COMPARE_STATE:
+                self._say(self._question(had, run))
 
     def had_gone(self, daemon: "Daemon") -> None:
         if daemon is not self._had:
@@ -146,6 +148,12 @@ class ReplicaClient:
 
     def run(self, had: "Daemon", run: Run) -> None:
         self._asked[run.id] = run
+        if run.errand is CommandKind.COMPARE_STATE:  # It only saves time: the policy is not asked.
+            outcome = Outcome.DONE if self._answers else Outcome.UNKNOWN
+            had.later(
+                COMPARE_MS if self._answers else SILENT_MS, self._end, had, run.id, outcome, ""
+            )
+            return
         if self._open:
             self._tell(had)
             self._say(self._question(had, run))

@@ -100,6 +100,8 @@ class ReplicationByScript(Replication):
             daemon.later(SILENT_MS, self._answer, daemon, run, (Outcome.FAILED, words))
         elif run.errand is CommandKind.FLUSH_STATE:
             daemon.later(FLUSH_MS, self._flush, daemon, run)
+        elif run.errand is CommandKind.COMPARE_STATE:
+            daemon.later(WORD_MS, self._answer, daemon, run, (Outcome.DONE, ""))
         else:
             daemon.later(FETCH_MS, self._fetch, daemon, run)
 
