@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import file_tree, snapshot, watches
+from tests.replication.daemons import Had, pool
 from tests.replication.machines import Member, replicate, tree
 
 
@@ -100,3 +102,12 @@ def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> No
     [copy] = leader.store.saved_copies()
     assert (copy.path / "1.spool/db").read_bytes() == b"late"
     successor.store.close()
+
+
+async def test_had_is_answered_after_the_comparison(tmp_path: Path, monkeypatch) -> None:
+    compared = []
+    async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
+        monkeypatch.setattr(one.daemon.store, "compare_early", lambda: compared.append(True))
+        await had.say(compare=pb.Compare(id=5))
+        await had.hears(lambda word: word.done.id == 5)
+        assert compared

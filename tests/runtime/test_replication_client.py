@@ -272,6 +272,15 @@ async def test_a_last_copy_has_its_time(tmp_path: Path) -> None:
         )
 
 
+async def test_a_daemon_that_does_not_compare_holds_no_stop_up(tmp_path: Path, monkeypatch) -> None:
+    """That of 0.2.0 does not know the request."""
+    monkeypatch.setattr("hadelect.runtime.replication_client.COMPARE_SECONDS", 0.1)
+    async with both(tmp_path) as (side, _):
+        side.client.run(Run(9, CommandKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
+        ran = await side.ran()
+        assert (ran.id, ran.outcome) == (9, Outcome.UNKNOWN)
+
+
 async def test_what_nobody_wants_is_not_answered(tmp_path: Path) -> None:
     """A late answer finds nobody; who is not ours is not cancelled."""
     async with both(tmp_path) as (side, daemon):
