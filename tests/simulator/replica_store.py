@@ -159,11 +159,11 @@ class ReplicaStore:
         self._check_room()
         if not self._contents.contains(content, self.content):
             gap = gap if gap not in {None, BreakCause.UNWATCHED} else self.obvious or gap
+        if gap is BreakCause.POWER_CUT and content in self._contents.crash_images:
+            content = self._refilled(content)
         saved = self._save_held(gap and before_break(gap), unsaved=effect.unsaved)
         if gone:
             content = self._emptied_on_purpose(content)
-        if gap is BreakCause.POWER_CUT and content in self._contents.crash_images:
-            content = self._refilled(content)
         line = line_of(digest_of(content), gap)
         self._referees.held_replaced(self._machine.name, Kept(line, content))
         self._patch(content)

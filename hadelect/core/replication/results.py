@@ -29,7 +29,7 @@ from hadelect.core.replication.had_requests import ACCEPT
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
 from hadelect.core.replication.work import MOST_SAVES, backoff
-from hadelect.core.versions import Line, continues, newer
+from hadelect.core.versions import BreakCause, Line, continues, newer
 from hadelect.core.vocabulary import Millis
 
 Result = Looked | Marked | Snapped | Fetched | Installed | Restored | Failed
@@ -230,11 +230,16 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """A failed snapshot does not prevent a start, but a Look must confirm that the files exist."""
+    """A failed snapshot does not prevent a start, but a Look must confirm that the files exist.
+
+    Not so after a power cut: that snapshot first repairs the emptied files, on which a scheduler
+    would crash.
+    """
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
-    if isinstance(work, Snapshot):
+    is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}  # They come later.
+    if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))
         state.live = replace(state.live, looked=event.failure is Failure.EMPTY)
     else:

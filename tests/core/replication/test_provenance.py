@@ -484,6 +484,21 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
     assert all_have(pool, wins)
 
 
+@pytest.mark.parametrize(
+    ("failure", "starts"), [(Failure.DISK, False), (Failure.NO_ROOM_TO_SAVE, True)]
+)
+def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
+    failure: Failure, starts: bool
+) -> None:
+    """Seed 402029. The repair comes before the copy that may find no room."""
+    pool = cut_after(20_000, frozenset({2}))
+    pool.start(A, work=False)
+    pool.daemons[A].fails[Snapshot] = failure
+    pool.prepare(A, AGAIN)
+    pool.wait(6_000)
+    assert pool.answer(A).ok is starts
+
+
 def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
     """Seed 200190: it could not be replaced for a minute."""
     pool = cut_after(2_000, frozenset({2}))
