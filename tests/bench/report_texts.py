@@ -12,7 +12,22 @@ move, it runs from the end of the old one. **two**: two schedulers ran at once i
 trial. Mode `none` does that by design while the network is split. *never*: no node took over."""
 
 # Why a goal is missed, by the name of its row. Shown only if it is.
-REASONS: dict[str, str] = {}
+STAGES = "A vote on disk comes first ([stages](architecture.md#one-failover))."
+IDLE_CPU = "It also runs the election and two supervising processes, as 0.2.0 did."
+IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run."
+NO_WATCHES = "Both members shared too few inotify watches, and scanned all files instead."
+REASONS = {
+    "daemon killed, against the floor": STAGES,
+    "handover, against the floor": STAGES,
+    "hadelect none, fastest: link cut": "The allowance for clock drift is 20 of those 25 ms.",
+    "idle leader's CPU, none, against bare gRPC": IDLE_CPU,
+    "idle leader's CPU, majority, against bare gRPC": IDLE_CPU,
+    "idle leader's memory, none, against bare gRPC": IDLE_MEMORY,
+    "idle leader's memory, majority, against bare gRPC": IDLE_MEMORY,
+    "first copy of 1024 MiB, against rsync": "The leader takes a whole snapshot before it sends.",
+    "100,000 jobs: the standby's CPU for one more, against 1,000 jobs": NO_WATCHES,
+    "100,000 jobs: peak memory": NO_WATCHES,
+}
 
 METHOD = """[testing.md](testing.md#benches) has the options; `make bench` prints every figure.
 
