@@ -22,6 +22,16 @@ def leading() -> Pool:
     return pool
 
 
+def fetching() -> Pool:
+    """A has taken a second version, and the others have begun to fetch it."""
+    pool = leading()
+    pool.daemons[A].write(2)
+    pool.daemons[A].do_work()
+    while pool.deliver():
+        pass
+    return pool
+
+
 def crashed(pool: Pool) -> Pool:
     """A, which led, is gone, and everybody knows."""
     pool.stop(A)
@@ -223,11 +233,7 @@ def test_nothing_is_installed_under_a_controllee() -> None:
 
 def test_a_fetch_ends_when_leadership_begins() -> None:
     """Case 50: what others have is no use to a leader."""
-    pool = leading()
-    pool.daemons[A].write(2)
-    pool.daemons[A].do_work()
-    while pool.deliver():
-        pass
+    pool = fetching()
     assert isinstance(pool.daemons[B].work[0], Fetch)
     pool.running.discard(A)
     pool.tell(B, SECOND)
@@ -237,11 +243,7 @@ def test_a_fetch_ends_when_leadership_begins() -> None:
 
 
 def test_a_long_fetch_is_reported_until_it_ends() -> None:
-    pool = leading()
-    pool.daemons[A].write(2)
-    pool.daemons[A].do_work()
-    while pool.deliver():
-        pass
+    pool = fetching()
     standby = pool.daemons[B]
     standby.feed(events.Fetching(40))
     assert standby.state.sent.report.fetched_percent == 40
