@@ -99,6 +99,7 @@ class Seen:
     failed_at: int = -FAILED_MS  # A transfer to it, or a write of its own.
     last: Legacy = Legacy()
     started: Term = NO_TERM  # Of its last tree.
+    exec_failed: Term = NO_TERM  # The last in which a start failed.
     led: Term = NO_TERM  # The last in which its daemon heard of a start.
     on_a_break: bool = False  # Its last start was on files that do not continue its version.
     looks_like: BreakCause | None = None  # The last accident to its files.

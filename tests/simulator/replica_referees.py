@@ -305,7 +305,8 @@ class ReplicaReferees:
     def tree_started(self, init: "Init", store: "ReplicaStore") -> None:
         name, live = init.name, store.live
         seen = self.seen[name]
-        self._look_back(init.term)
+        # A start that failed was judged when it began. The next one must have all that it had.
+        self._look_back(Term(init.term + (seen.exec_failed == init.term)))
         self._starts_on_a_break(name, store)
         if seen.last.term == init.term:  # A restart on its own files.
             self._check_own(name, live)

@@ -14,7 +14,7 @@ from hadelect.core.replication.events import Event, Found, HadGone, Reloaded, Ti
 from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Millis, Name
+from hadelect.core.vocabulary import Millis, Name, Term
 from tests.simulator.beside import Replication
 from tests.simulator.process import Sleeper
 from tests.simulator.replica_client import Daemons, ReplicaClient
@@ -125,6 +125,9 @@ class Side(Replication):
 
     def lacks_state(self) -> bool:
         return self.store.lacks_state
+
+    def exec_failed(self, term: Term) -> None:
+        self.pool.referees.seen[self.machine.name].exec_failed = term
 
     def tree_started(self, init: "Init") -> None:
         self.pool.referees.tree_started(init, self.store)

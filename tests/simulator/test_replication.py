@@ -1,5 +1,7 @@
 """Replication beside the election: the real policy keeps its promises; each referee can fire."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from hadelect.core.effects import Run
@@ -281,6 +283,18 @@ def test_a_start_that_failed_owes_nothing_that_a_stranger_wrote_later() -> None:
     run = Run(7, CommandKind.FLUSH_STATE, term, Cause.HANDOVER, CM2, CM1)
     daemon.side.client.run(daemon_of_had(pool, CM2), run)
     pool.referees.errand_done(daemon, ErrandDone(7, ok=True))
+
+
+def test_a_start_after_a_failed_one_has_all_that_the_first_had() -> None:
+    pool, term = pool_with(), Term(129)
+    store, tree = pool.stores[CM2], SimpleNamespace(name=CM2, term=term)
+    held = store.live
+    store.written(pool.referees.contents.write(held, pool.world.now - 60_000))
+    pool.referees.begins(CM2, term)
+    pool.sides[CM2].exec_failed(term)
+    store.written(held)
+    with pytest.raises(BrokenPromise, match="cm2 loses"):
+        pool.referees.tree_started(tree, store)
 
 
 def test_what_an_operator_restored_is_what_a_restart_finds() -> None:
