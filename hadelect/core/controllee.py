@@ -204,8 +204,8 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         wait_for_resume(rules, state)
     elif event.lacks_state and not leading.lacked:
         # The state was gone: the program is not at fault. The replication daemon must look first.
-        state.replica = state.replica and replace(state.replica, ready=False)
-        state.leading, state.restart_at = replace(leading, lacked=True), state.now
+        state.leading = replace(leading, lacked=True, must_prepare=True)
+        state.restart_at = state.now
     elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
         state.restart_at = Millis(state.now + rules.heartbeat_ms)
     else:
@@ -241,9 +241,15 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
         commands.stop_probing(state)
         state.restart_at = None
     elif is_idle(state):
-        state.restart_at = state.now
+        restart_after_pause(state)
     elif state.controllee.state is ControlleeState.RUNNING and state.check.due is None:
         commands.start_probing(rules, state)
+
+
+def restart_after_pause(state: Draft) -> None:
+    """An administrator may have worked on the state files meanwhile."""
+    assert state.leading is not None
+    state.leading, state.restart_at = replace(state.leading, must_prepare=True), state.now
 
 
 def pause_before(restart_number: int) -> int:
@@ -324,7 +330,9 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
     state.tell(f"restarts {name}: {asked.because}")
     state.answer(asked.id, f"{rules.me} restarts {name}", ok=True)
     state.leading = replace(state.leading, restarting=True)
-    if state.restart_at is not None or is_idle(state):
+    if is_idle(state):
+        restart_after_pause(state)
+    elif state.restart_at is not None:
         state.restart_at = state.now
     elif CommandKind.PRE_STOP in rules.errands:
         commands.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
@@ -452,17 +460,19 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
         state.hooks = replace(state.hooks, failed=(run.errand, run.id))
         state.tell(f"{run.errand.value} failed: {ran.because}", warning=True)
     if run.errand is CommandKind.PRE_START:
-        before_start(rules, state, ran)
+        before_start(rules, state, run, ran)
     elif run.errand is CommandKind.PRE_STOP:
         before_stop(state)
 
 
-def before_start(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+def before_start(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     """HAD_PRE_START is over: start the controllee, unless the hook vetoed that."""
-    if ran.outcome is Outcome.DONE:
-        commands.start_now(rules, state)
-    else:
+    if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
+    elif replica_gate.heard_of_newer(rules, state):
+        replica_gate.start(rules, state, run.cause, run.old)
+    else:
+        commands.start_now(rules, state)
 
 
 def before_stop(state: Draft) -> None:
@@ -501,9 +511,8 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
 # 1. The state is ready: run HAD_PRE_START, then start. It is not ready: resign in favour of a
 #    member that could start at once with the newest state, once per cooldown; if there is none, try
 #    again.
-# 2. A controllee that ran in this leadership restarts without waiting for a silent daemon: the live
-#    files are its own, and nothing was installed meanwhile. But if the daemon has said before why
-#    nothing should start, that still holds.
+# 2. A leader whose controllee has run does not resign for a silent daemon: its own files are the
+#    newest state.
 # 3. If the last copy fails, this is logged and delays nothing: the next leader fetches what it
 #    lacks, or refuses to start.
 
@@ -511,29 +520,24 @@ PREPARE_AGAIN_MS = 3_000
 
 
 def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
-    leading, mine = state.leading, state.replica
-    assert leading is not None
-    assert mine is not None
-    name = rules.identity.controllee
-    if ran.outcome is Outcome.DONE:
-        took = (state.now - state.gate.since) / 1000
-        words = f"its state is ready after {took:.1f} s: {mine.version or 'nothing kept before'}"
-        state.tell(f"{words}; {ran.because}" if ran.because else words, warning=bool(ran.because))
-    elif ran.outcome is Outcome.UNKNOWN and leading.started and not state.gate.because:
-        words = f"{name} starts again on the files that it left, unasked: {ran.because}"
-        state.tell(words, warning=True)
-    else:
+    if ran.outcome is not Outcome.DONE:
         not_prepared(rules, state, run, ran)
         return
+    assert state.replica is not None
+    took, version = (state.now - state.gate.since) / 1000, state.replica.version
+    words = f"its state is ready after {took:.1f} s: {version or 'nothing kept before'}"
+    state.tell(f"{words}; {ran.because}" if ran.because else words, warning=bool(ran.because))
     state.gate = Gate()
-    commands.start(rules, state, run.cause, run.old)
+    replica_gate.allow_start(rules, state, run.cause, run.old)
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     """Do not start. Resign if another member could start at once; otherwise try again."""
     assert state.replica is not None
+    assert state.leading is not None
     words = f"{rules.identity.controllee} is not started, its state is not ready: {ran.because}"
-    if heir := replica_gate.heir(rules, state, state.replica):
+    stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
+    if not stays and (heir := replica_gate.heir(rules, state, state.replica)):
         state.fitness, state.gate = replace(state.fitness, state=words), Gate()
         resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, words))
         return
@@ -565,6 +569,7 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if old is None:
         return  # Replication is not configured.
     state.replica, state.replica_at = new, state.now
+    state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
     if new.problem != old.problem:
         state.report_due = state.now
         words = new.problem or f"its copy of the state is well: {new.version or 'none yet'}"

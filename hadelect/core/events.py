@@ -113,9 +113,10 @@ class CommandFinished:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaChanged:
-    """Our replication daemon reports on our copy of the state."""
+    """Our replication daemon reports on our copy of the state, or has fallen silent."""
 
     replica: Replica
+    silent: bool = False
 
 
 @dataclass(frozen=True, slots=True)

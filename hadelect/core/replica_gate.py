@@ -4,7 +4,8 @@
    that it heard of, and fetches that first if another member holds it.
 2. Fast path: our copy is ready, and no peer that we hear has or knows a newer one: no delay.
 3. Before Resign, the controllee's writes are copied elsewhere, or the time for that is over.
-4. Only the replication daemon says whether a controllee may start on the live files.
+4. Only the replication daemon says whether a controllee may start on the live files. If it falls
+   silent, its last word holds for a restart after a crash, but not after a pause.
 5. Without replication (`state.replica` is None), the functions here add nothing.
 """
 
@@ -49,9 +50,10 @@ UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
     """Start the controllee in the present leadership: at once, or when its state is ready."""
-    mine = state.replica
-    if mine is None or (is_ready(state, mine) and awaited(rules, state, mine) is None):
-        commands.start(rules, state, cause, old)
+    mine, leading = state.replica, state.leading
+    assert leading is not None
+    if mine is None or may_start_at_once(rules, state, leading, mine):
+        allow_start(rules, state, cause, old)
         return
     run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.gate = Gate(run, state.now)
@@ -59,16 +61,39 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
     state.do(run)
 
 
-def is_ready(state: State, mine: Replica) -> bool:
+def may_start_at_once(rules: Rules, state: State, leading: LeaderState, mine: Replica) -> bool:
     """The daemon must know the last leadership before ours: that leader may have written state."""
-    leading = state.leading
+    if leading.must_prepare:
+        return False
+    if leading.started and state.silent_when_ready:
+        return True
+    return mine.ready and mine.led >= leading.after and awaited(rules, state, mine) is None
+
+
+def allow_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    assert state.leading is not None
+    wanted = state.replica and awaited(rules, state, state.replica)
+    given_up = wanted[0] if wanted else None
+    state.leading = replace(state.leading, must_prepare=False, given_up=given_up)
+    commands.start(rules, state, cause, old)
+
+
+def heard_of_newer(rules: Rules, state: State) -> bool:
+    """Whether a first start was allowed before we heard of a state that it would lack.
+
+    Example: cm2 has no copy and nobody answers. During its HAD_PRE_START, cm1 comes up with one.
+    """
+    leading, mine = state.leading, state.replica
     assert leading is not None
-    return mine.ready and mine.led >= leading.after
+    wanted = mine and not leading.started and awaited(rules, state, mine)
+    return bool(wanted and newer(wanted[0], leading.given_up))
 
 
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
     """Why the start has to wait, in words."""
     wanted = awaited(rules, state, mine)
+    if wanted is None and state.leading and state.leading.must_prepare:
+        return mine.problem or "its replication daemon checks the state files first"
     if wanted is None:
         unheard = "its replication daemon has not heard yet who led last"
         return mine.problem or (unheard if mine.ready else "its replication daemon is not ready")

@@ -12,7 +12,7 @@ from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Se
 from hadelect.core.frozen import Frozen, astuple, dataclass, replace
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
 from hadelect.core.text import not_known
-from hadelect.core.versions import Replica
+from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     NO_TERM,
     Cause,
@@ -170,6 +170,8 @@ class LeaderState:
     deadline: Millis = LONG_AGO  # When SIGKILL for the process tree is due.
     started: bool = False  # The supervisor was told to start the controllee.
     lacked: bool = False  # The last start found no state, and none has run since.
+    must_prepare: bool = False  # Somebody may have changed the files: the next start asks first.
+    given_up: Version | None = None  # The last start was allowed without this newer version.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.
     higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
@@ -291,6 +293,7 @@ class State(Frozen):
     exits: tuple[Millis, ...] = ()  # When the controllee ended by itself within the window.
     replica: Replica | None = None  # Our own copy of the state; None = nothing is replicated.
     replica_at: Millis = Millis(0)  # When the replication daemon reported `replica`.
+    silent_when_ready: bool = False  # That daemon is silent, and its last word was "ready".
     gate: Gate = Gate()
     fitness: Fitness = Fitness()
     relapses: int = 0  # How often we led and became unfit again; doubles the cooldown.

@@ -3,7 +3,7 @@
 Law 1: either side may restart alone. Unanswered requests are sent again. Each stream begins with
        what the daemon must know about the leadership.
 Law 2: if nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
-       counts as not answering. Its copy keeps its version, but no controllee may be started on it.
+       counts as not answering. Its copy keeps its version, but is not ready.
 Law 3: every command ends: done, failed, or unknown because the daemon is silent.
 Law 4: the daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
        this process.
@@ -263,10 +263,10 @@ class ReplicationClient(Observer):
             case _:
                 pass  # A message of a later version.
 
-    def _changed(self, replica: Replica) -> None:
+    def _changed(self, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
             self._replica = replica
-            self._hear(ReplicaChanged(replica))
+            self._hear(ReplicaChanged(replica, silent))
 
     def _lost(self) -> None:
         """The stream has ended. The next one, if it comes soon, gets its unanswered commands."""
@@ -278,7 +278,7 @@ class ReplicationClient(Observer):
         last = replace(self._replica, fetched_percent=None)
         if last.version is not None and not last.lag_ms:  # That may have ended in its silence.
             last = replace(last, lag_ms=Millis(round(SILENT_SECONDS * 1000)))
-        self._changed(replace(last, ready=False, problem=self._no_answer_text()))
+        self._changed(replace(last, ready=False, problem=self._no_answer_text()), silent=True)
 
     def _no_answer_text(self) -> str:
         return (

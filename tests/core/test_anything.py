@@ -150,7 +150,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(Retry, st.just(1), WORDS),
     st.builds(Restart, st.just(1), WORDS),
     st.builds(ForeignControllee, WORDS),
-    st.builds(ReplicaChanged, REPLICAS),
+    st.builds(ReplicaChanged, REPLICAS, st.booleans()),
     st.builds(ReplicationSaid, WORDS),
     st.builds(CommandFinished, st.integers(1, 9), st.sampled_from(list(Outcome)), WORDS),
 )

@@ -13,6 +13,7 @@ from hadelect.core.events import (
     Persisted,
     ReplicaChanged,
     ReplicationSaid,
+    Restart,
     Shutdown,
     Tick,
 )
@@ -64,6 +65,7 @@ from tests.core.member import (
     sent,
     standing,
 )
+from tests.core.test_hold import PAUSE, holding, resume
 from tests.core.test_leader import keep_leading
 
 PREPARE, FLUSH = CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE
@@ -353,6 +355,16 @@ def test_prepared_state_is_started_on() -> None:
     assert of(member.feed(CommandFinished(hook.id, DONE)), Start)
 
 
+def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:
+    """Once: what the daemon then gives up does not hold the start back again."""
+    rules = replace(RULES, errands=(CommandKind.PRE_START,))
+    member, effects = elected(copy_of(5), rules=rules)
+    member.feed(ReplicaChanged(copy_of(5, known=version(64, 6))))
+    assert asked(member.feed(CommandFinished(asked(effects).id, DONE))).errand is PREPARE
+    hook = asked(ended(member, DONE, "64.6 is given up"))
+    assert of(member.feed(CommandFinished(hook.id, DONE)), Start)
+
+
 def test_a_first_state_of_all_is_prepared_too() -> None:
     """Nothing was ever kept: the daemon agrees."""
     nothing = copy_of(1, version=None, known=None, ready=False)
@@ -489,16 +501,43 @@ def test_a_restart_asks_nothing_if_the_files_are_there() -> None:
     assert of(member.wait(1), Start)
 
 
-def test_a_restart_does_without_a_daemon_that_is_silent() -> None:
-    """Its own files, unasked; but the daemon is waited for first."""
+SILENCE = ReplicaChanged(copy_of(5, ready=False, problem="it does not answer"), silent=True)
+
+
+def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
     member = running(copy_of(5))
-    silent = copy_of(5, ready=False, problem="the replication daemon does not answer")
-    member.feed(ReplicaChanged(silent))
+    member.feed(SILENCE)
+    member.feed(replace(SILENCE, replica=replace(SILENCE.replica, lag_ms=Millis(3_000))))
+    member.feed(exits(member))
+    assert of(member.wait(1), Start)
+
+
+def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
+    """The leader stays: the standby's copy is older than its files."""
+    member = running(copy_of(5), said=copy_of(5))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="STATE_FILE is empty")))
+    member.feed(SILENCE)
     member.feed(exits(member))
     assert asked(member.wait(1)).errand is PREPARE
-    effects = ended(member, UNKNOWN, "it does not answer")
-    assert of(effects, Start)
-    assert "on the files that it left, unasked" in reasons(effects)
+    assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
+    assert member.state.leaving is None
+
+
+@pytest.mark.parametrize("silence", [(), (SILENCE,)])
+@pytest.mark.parametrize("by_restart", [False, True])
+def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> None:
+    """A backup may have been copied over the files. A daemon may be frozen and not yet missed."""
+    member = holding(PAUSE)
+    member.state = replace(member.state, replica=copy_of(5))
+    member.feed(exits(member))
+    for event in silence:
+        member.feed(event)
+    effects = member.feed(Restart(9, "upgraded")) if by_restart else resume(member)
+    assert asked((*effects, *member.wait(1))).errand is PREPARE
+    assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
+    member.feed(ReplicaChanged(copy_of(6)))
+    member.wait(1)
+    assert of(ended(member, DONE), Start)
 
 
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:

@@ -267,6 +267,25 @@ REPLICATION = (
         test("core/test_replica_gate.py::test_a_start_that_finds_no_state_has_it_brought_back"),
     ),
     Mutant(
+        "the start after a pause asks nobody",
+        "core/controllee.py",
+        "replace(state.leading, must_prepare=True), state.now\n",
+        "state.leading, state.now\n",
+        "a backup that was copied in passes for the scheduler's writes, and nothing is saved",
+        test("core/test_replica_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
+    ),
+    Mutant(
+        "a start is not checked again after its hook",
+        "core/controllee.py",
+        "    elif replica_gate.heard_of_newer(rules, state):\n",
+        "    elif False:\n",
+        "the scheduler starts without a state that has come within reach",
+        test(
+            "core/test_replica_gate.py"
+            "::test_a_state_that_is_heard_of_during_the_hook_is_prepared_first"
+        ),
+    ),
+    Mutant(
         "who led before says that nothing is missing",
         "core/replication/lag.py",
         "    if advert.wrote and not led_after(state, advert):",

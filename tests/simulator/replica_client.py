@@ -127,7 +127,7 @@ class ReplicaClient:
             had.later(SILENT_MS, self._look_again, had, number)
         self._answers = False
         had.later(AGAIN_MS, self._dial, had)
-        self._changed(had, replace(self._replica, ready=False, problem=SILENT))
+        self._changed(had, replace(self._replica, ready=False, problem=SILENT), silent=True)
 
     # -- HAD's side ------------------------------------------------------------------------------
 
@@ -223,7 +223,7 @@ class ReplicaClient:
             case _:
                 had.feed(word)
 
-    def _changed(self, had: "Daemon", replica: Replica) -> None:
+    def _changed(self, had: "Daemon", replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
             self._replica = replica
-            had.feed(ReplicaChanged(replica))
+            had.feed(ReplicaChanged(replica, silent))

@@ -147,4 +147,4 @@ class ReplicationByScript(Replication):
             replica = self._replica
             if self._is_silent:
                 replica = replace(replica, ready=False, problem=SILENT)
-            daemon.later(WORD_MS, daemon.feed, ReplicaChanged(replica))
+            daemon.later(WORD_MS, daemon.feed, ReplicaChanged(replica, self._is_silent))
