@@ -3,16 +3,16 @@
 import asyncio
 import dataclasses
 import itertools
-import random
 import secrets
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 import grpc
 import grpc.aio
 from blake3 import blake3
-from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_random_exponential
+from tenacity import RetryCallState
 
 from hadelect import __version__
 from hadelect.core.frozen import dataclass
@@ -25,6 +25,7 @@ from hadelect.replication import wire
 from hadelect.replication.shared_files import Exchange
 from hadelect.replication.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
 from hadelect.runtime.net import transport
+from hadelect.runtime.net.redial import backoff, failure_of, redial
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import (
     AddressBook,
@@ -348,7 +349,7 @@ class PeerStream:
 WATCH = "/hadelect.v1.Replication/Watch"
 GREETING_SECONDS = 5.0
 BEAT_MS, SILENT_MS = 500, 3000  # For the connection's own keepalive; it only cleans up.
-FIRST_BACKOFF, LONGEST_BACKOFF, REFUSED_SECONDS = 0.05, 1.0, 5.0
+LONGEST_BACKOFF, REFUSED_SECONDS = 1.0, 5.0
 STEADY_SECONDS = 1.0  # A stream that lived shorter was no success: the next one waits longer.
 MAX_MESSAGE = 8 << 20  # Bytes; of a BlocksPart, the longest.
 LOOKAHEAD = 4 << 20  # Bytes in flight. If gRPC sizes the window, it grows without bound.
@@ -485,18 +486,14 @@ class Peers:
 
     async def _keep_connected(self, link: Link) -> None:
         """Redial the peer for as long as it has a higher priority."""
-        backoff = wait_random_exponential(multiplier=FIRST_BACKOFF, max=LONGEST_BACKOFF)
 
         def pause(state: RetryCallState) -> float:
-            error = state.outcome.exception() if state.outcome is not None else None
-            return REFUSED_SECONDS if isinstance(error, HandshakeRefused) else backoff(state)
+            refused = isinstance(failure_of(state), HandshakeRefused)
+            return REFUSED_SECONDS if refused else backoff(LONGEST_BACKOFF)(state)
 
-        expected = retry_if_exception_type((Unreachable, Unresolvable, HandshakeRefused))
+        failures = (Unreachable, Unresolvable, HandshakeRefused)
         while not self._closing and link.name in self._seniors():
-            async for attempt in AsyncRetrying(retry=expected, wait=pause):
-                with attempt:
-                    await self._connect(link)
-            await asyncio.sleep(random.uniform(0.01, 0.05))  # noqa: S311 - no busy loop.
+            await redial(partial(self._connect, link), failures, pause)
         self._dialling.discard(link.name)
 
     async def _connect(self, link: Link) -> None:

@@ -20,7 +20,6 @@ from typing import Any, Protocol
 import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError
-from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
 
 from hadelect.config.model import Config
 from hadelect.core.effects import Cancel, Run
@@ -40,6 +39,7 @@ from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Millis, Name, Outcome, Rules
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.net.redial import backoff, redial
 from hadelect.runtime.net.transport import STREAM_ERRORS, reason
 from hadelect.runtime.net.wire import (
     ProtocolError,
@@ -52,7 +52,7 @@ FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
 SILENT_SECONDS = 3.0
 COMPARE_SECONDS = 5.0  # A planned stop waits so long at most; daemons of 0.2.0 never answer.
-FIRST_BACKOFF, LONGEST_BACKOFF = 0.05, 1.0  # Seconds between two attempts to connect.
+LONGEST_BACKOFF = 1.0  # Seconds between two attempts to connect.
 
 
 class Unanswered(Exception):
@@ -183,14 +183,8 @@ class ReplicationClient(Observer):
 
     async def keep(self) -> None:
         """Connect again and again, until cancelled."""
-        wait = wait_exponential(multiplier=FIRST_BACKOFF, max=LONGEST_BACKOFF)
         while True:
-            async for attempt in AsyncRetrying(
-                retry=retry_if_exception_type(Unanswered), wait=wait
-            ):
-                with attempt:
-                    await self._connect_once()
-            await asyncio.sleep(FIRST_BACKOFF)
+            await redial(self._connect_once, (Unanswered,), backoff(LONGEST_BACKOFF))
 
     async def _connect_once(self) -> None:
         """Open one stream, use it until its end. Raises Unanswered if the daemon did not answer."""

@@ -26,14 +26,14 @@ Law 7: no peer can fill the log. A connection that soon ends is retried later an
 """
 
 import asyncio
-import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Any, NoReturn
 
 import grpc
 import grpc.aio
-from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_random_exponential
+from tenacity import RetryCallState
 
 from hadelect.core.events import Received
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
@@ -42,6 +42,7 @@ from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
 from hadelect.runtime import foreign
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net import transport
+from hadelect.runtime.net.redial import backoff, failure_of, redial
 from hadelect.runtime.net.session import Handshake, HandshakeRefused, LocalMember, Session
 from hadelect.runtime.net.tls import admits
 from hadelect.runtime.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
@@ -53,7 +54,6 @@ HELLO_SECONDS = 5.0  # How long a caller may take to send its Hello.
 QUICK_SECONDS = 0.25
 # Seconds between two attempts. A member that knows no peers leads if nobody calls it for CALL_MS.
 LONGEST_PAUSE = CALL_MS / 2000
-FIRST_BACKOFF = 0.05  # Seconds; doubles after every failure, up to a heartbeat.
 FRESH_SECONDS = 0.5  # A Probe does not replace a connection younger than this.
 STEADY_SECONDS = 1.0  # A stream that ended sooner counts as a failure.
 LAST_WORDS = 0.25  # Seconds to wait for the end of an earlier process with this name.
@@ -118,17 +118,10 @@ class Link:
 
     async def keep(self, tasks: asyncio.TaskGroup) -> None:
         """Dial whenever a stream is wanted, until cancelled. The streams run in `tasks`."""
-        failures = retry_if_exception_type(
-            (Unreachable, Unresolvable, ShortLived, HandshakeRefused)
-        )
+        failures = (Unreachable, Unresolvable, ShortLived, HandshakeRefused)
         while not self._local.is_closing:
             await self._wait_to_dial()
-            async for attempt in AsyncRetrying(
-                retry=failures, wait=self._pause(), sleep=self.sleep
-            ):
-                with attempt:
-                    await self._dial(tasks)
-            await self.sleep(random.uniform(0.01, 0.05))  # noqa: S311 - so that a quick end is no busy loop.
+            await redial(partial(self._dial, tasks), failures, self._pause(), self.sleep)
 
     @property
     def _turn(self) -> float:
@@ -147,17 +140,16 @@ class Link:
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
-        """Seconds to wait after a failure: random and growing, so that not all dial at once."""
+        """Seconds to wait after a failure."""
         turn = self._turn if self._we_are_senior else 0.0
-        backoff = wait_random_exponential(multiplier=FIRST_BACKOFF, max=self._heartbeat)
+        growing = backoff(min(self._heartbeat, LONGEST_PAUSE))
 
         def pause(state: RetryCallState) -> float:
             rules = self._local.rules
-            error = state.outcome.exception() if state.outcome is not None else None
             # The peers end each stream of a member that was removed at once.
-            if isinstance(error, HandshakeRefused) or not rules.is_voter:
+            if isinstance(failure_of(state), HandshakeRefused) or not rules.is_voter:
                 return rules.retry_refused_ms / 1000
-            return max(turn if self.session is None else 0.0, min(backoff(state), LONGEST_PAUSE))
+            return max(turn if self.session is None else 0.0, growing(state))
 
         return pause
 
