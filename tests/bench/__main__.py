@@ -68,7 +68,7 @@ QUICK = Effort(
     state=bench_replication.Amount(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
     ),
-    queue=bench_queue.Amount(jobs=(1000, 10_000), changes=10, stream_seconds=10, moves=2),
+    queue=bench_queue.Amount(jobs=(10_000,), changes=10, stream_seconds=10, moves=2),
 )
 
 

@@ -17,26 +17,34 @@ from tests.e2e.host import Host
 from tests.e2e.lab import Lab, Pool, until
 from tests.e2e.replicas import replicating
 
-GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of the first.
+GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
+FEW = 1000  # Jobs.
+AT_ONCE = 5000  # Jobs; then the standby catches up.
+IN_MEMORY = {100_000: "/dev/shm"}  # To make a million files would take a slow disk half an hour.
 JUDGED = 10_000  # Jobs, for the stream and the moves.
 JOBS_A_SECOND = 9
 JOB_STATE_BYTES = 1000  # For each job. Slurm writes this file anew when it stops.
 STOP_SECONDS = 1  # The least that slurmctld takes for that.
+FIRST_UID = 64_000  # Of no account.
 IDLE_SHARE = 0.03  # Of a core.
 
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    jobs: Sequence[int] = (1000, 10_000, 100_000)
+    jobs: Sequence[int] = tuple(GOALS)
     changes: int = 20
     stream_seconds: int = 30
     moves: int = 5
 
 
 def measure(amount: Amount) -> list[Row]:
-    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
-        _start(lab)
-        return list(_rows(lab, amount))
+    rows = list[Row]()
+    for jobs in amount.jobs:
+        pool = Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)
+        with built(pool, IN_MEMORY.get(jobs)) as lab:
+            _start(lab)
+            rows += _rows(lab, jobs, amount)
+    return rows
 
 
 def _start(lab: Lab) -> None:
@@ -52,37 +60,45 @@ def _start(lab: Lab) -> None:
         settings = {**lab.settings(host), **replicating(lab.hosts[:2], state)}
         host.configure({**settings, "HAD_PRE_STOP": stop})
     for host in lab.hosts[:2]:
-        host.start_replication()
+        host.start_replication(*_with_own_watches(host))
     lab.start()
 
 
-def _rows(lab: Lab, amount: Amount) -> Iterator[Row]:
-    numbers, first = itertools.count(), 0.0
-    for jobs in amount.jobs:
-        leader, standby = _heads(lab)
-        for number in itertools.takewhile(jobs.__gt__, numbers):
+def _with_own_watches(host: Host) -> tuple[str, ...]:
+    """The kernel counts inotify watches by uid. Each member gets a share, as on its own machine."""
+    rights = "+chown,+dac_override,+fowner,+sys_ptrace"
+    return (
+        *("setpriv", f"--reuid={FIRST_UID + host.number}", "--securebits=+no_setuid_fixup"),
+        *(f"--inh-caps={rights}", f"--ambient-caps={rights}"),
+    )
+
+
+def _rows(lab: Lab, jobs: int, amount: Amount) -> Iterator[Row]:
+    numbers, name = itertools.count(), f"{jobs:,} jobs"
+    few, costs = (_costs(lab, numbers, length, amount.changes) for length in (FEW, jobs))
+    leader, standby = _heads(lab)
+    yield row(f"{name}: the standby's CPU for one more", "ms", costs)
+    what = f"{name}: the standby's CPU for one more, against {FEW:,} jobs"
+    yield main_goal(what, "x", [statistics.median(costs) / statistics.median(few)], GOALS[jobs])
+    yield main_goal(f"{name}: peak memory", "MB", [peak_mb(leader), peak_mb(standby)], MEMORY)
+    if jobs == JUDGED:
+        lags = _stream(leader, standby, numbers, amount.stream_seconds)
+        yield main_goal(f"{name}: lag at {JOBS_A_SECOND} more a second", "ms", lags, Goal(p99=1000))
+        gaps = [_move(lab, jobs) for _ in range(amount.moves)]
+        yield main_goal(f"{name}: handover, time without a scheduler", "ms", gaps, Goal(median=500))
+
+
+def _costs(lab: Lab, numbers: Iterator[int], jobs: int, changes: int) -> list[float]:
+    """Fill the queue up to so many jobs; then the standby's CPU for each of some more."""
+    leader, standby = _heads(lab)
+    for number in itertools.takewhile(jobs.__gt__, numbers):
+        if number % AT_ONCE:
             submit(state_of(leader), number)
-        _arrives(leader, standby, next(numbers))
-        _at_rest(lab)
-        costs = [_cpu_of_change(leader, standby, next(numbers)) for _ in range(amount.changes)]
-        first = first or statistics.median(costs)
-        name = f"{jobs:,} jobs"
-        yield row(f"{name}: the standby's CPU for one more", "ms", costs)
-        if jobs in GOALS:
-            what = f"{name}: the standby's CPU for one more, against {amount.jobs[0]:,} jobs"
-            yield main_goal(what, "x", [statistics.median(costs) / first], GOALS[jobs])
-            yield main_goal(
-                f"{name}: peak memory", "MB", [peak_mb(leader), peak_mb(standby)], MEMORY
-            )
-        if jobs == JUDGED:
-            lags = _stream(leader, standby, numbers, amount.stream_seconds)
-            yield main_goal(
-                f"{name}: lag at {JOBS_A_SECOND} more a second", "ms", lags, Goal(p99=1000)
-            )
-            gaps = [_move(lab, jobs) for _ in range(amount.moves)]
-            yield main_goal(
-                f"{name}: handover, time without a scheduler", "ms", gaps, Goal(median=500)
-            )
+        else:  # No Slurm takes jobs as fast as this loop does.
+            _arrives(leader, standby, number)
+    _arrives(leader, standby, next(numbers))
+    _at_rest(lab)
+    return [_cpu_of_change(leader, standby, next(numbers)) for _ in range(changes)]
 
 
 def _heads(lab: Lab) -> tuple[Host, Host]:

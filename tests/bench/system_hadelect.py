@@ -31,10 +31,10 @@ def shipped(mode: str, preset: str = "", hosts: int = 3) -> Pool:
 
 
 @contextmanager
-def built(pool: Pool) -> Iterator[Lab]:
+def built(pool: Pool, below: str | None = None) -> Iterator[Lab]:
     """A lab that is gone afterwards; nothing is started in it yet."""
     with (
-        TemporaryDirectory(prefix="hadelect-bench-") as home,
+        TemporaryDirectory(prefix="hadelect-bench-", dir=below) as home,
         closing(Lab(Path(home) / "lab", pool)) as lab,
     ):
         yield lab

@@ -69,10 +69,10 @@ class Host:
         assert self.had is None or self.had.poll() is not None, f"{self} runs already"
         self.had = self.service(*self._hadelect("had", "-p", str(self.port), *arguments))
 
-    def start_replication(self) -> None:
+    def start_replication(self, *wrapper: str) -> None:
         """`hadelect replication`, beside it; its words go to the same log."""
         assert self.replication is None or self.replication.poll() is not None
-        self.replication = self.service(*self._hadelect("replication"))
+        self.replication = self.service(*wrapper, *self._hadelect("replication"))
 
     def service(self, *command: str) -> subprocess.Popen[bytes]:
         """Start what systemd would; it writes to the host's log and lives until power_off."""
