@@ -375,8 +375,18 @@ class Store:
             if gap is BreakCause.POWER_CUT:
                 with contextlib.suppress(LockedError), exclusive_lock(self._options.lock):
                     damage.refill_emptied(self._parts)
+            if gap is BreakCause.OTHER_DIRECTORY:
+                self._refuse_unused_directory()
             order = Order(lambda draft: self._name(draft, line_of, gap), exact, accept_empty)
             return self._take(order)
+
+    def _refuse_unused_directory(self) -> None:
+        """A disk that is mounted under the scheduler is not the state until that writes to it."""
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        if held is None or not self.provenance_file.is_other_directory:
+            return
+        if damage.last_written(self._parts.roots) <= held.taken_at:
+            raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
 
     def compare_early(self) -> None:
         """The controllee is about to stop: do now what last_snapshot() need not wait for."""

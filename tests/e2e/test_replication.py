@@ -1,6 +1,7 @@
 """The scheduler's state is there, whole and newest, wherever it starts."""
 
 import os
+import shutil
 from collections.abc import Callable
 from functools import partial
 
@@ -162,6 +163,48 @@ def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
     pool.current()
     pool.lost_nothing()
     pool.lab.never_two()
+
+
+@proves("replication_daemon_killed", mode="majority")
+def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Replicated) -> None:
+    pool = replicated("majority")
+    leader = pool.running()
+    pool.kill(leader)
+    until(lambda: pool.problem(leader), PATIENCE + 3, leader.tail)
+    pool.grown()
+    before = pool.lab.ran()
+    leader.kill(Part.CONTROLLEE)
+    assert pool.lab.moved(before).member == leader.name
+    pool.lost_nothing()
+
+
+@proves("state_cold_start", mode="majority")
+def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated) -> None:
+    """Two members have lost all, and the one that has the state comes up late."""
+    pool = replicated("majority")
+    has_state = pool.running(scripts=10)
+    others, before = pool.lab.peers(has_state), pool.lab.ran()
+    pool.stop_all()
+    began, may_end = has_state.home / "began", has_state.home / "may_end"
+    hook = has_state.home / "hook"
+    hook.write_text(f"#!/bin/sh\ntouch {began}\nuntil [ -e {may_end} ]; do sleep 0.05; done\n")
+    hook.chmod(0o755)
+    pool.lose_all(*others)
+    for host in others:
+        shutil.rmtree(host.home / "state")
+        host.configure({**pool.lab.settings(host), **pool.settings(host), "HAD_PRE_START": hook})
+    pool.start_all(*others)
+    until(began.exists, 60, others[0].tail)
+    pool.start(has_state)
+
+    def all_know() -> bool:
+        return all(copy and copy["known"] for copy in pool.copies(others[0]).values())
+
+    until(all_know, pool.lab.pool.bound, others[0].tail)
+    may_end.touch()
+    pool.lab.moved(before, pool.lab.pool.bound)
+    pool.lost_nothing()
+    pool.have_scripts(10)
 
 
 @proves("state_cold_start")

@@ -144,6 +144,31 @@ def comes_back(pool: Replicas, standby: Host, known: int) -> None:
 
 @needs_rsync
 @proves("state_rolled_back", mode="majority")
+@pytest.mark.parametrize("daemon", ["killed", "frozen"])
+def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: str) -> None:
+    """A backup is copied in while the leader's replication daemon is away."""
+    pool = keyed("majority")
+    leader, backup = backed_up(pool)
+    typed(leader, "pause", "--reason", "back to yesterday")
+    before, known = pool.lab.ran(), pool.grown()
+    pool.everywhere(known)
+    with pool.frozen(leader):
+        if daemon == "killed":
+            pool.kill(leader)
+        end_scheduler(leader)
+        rsync(backup, pool.state(leader))
+        typed(leader, "resume")
+        until(lambda: "state is not ready" in leader.log.read_text(), STARTS, leader.tail)
+        assert "hadelect replication" in leader.cli("status").stdout
+        assert pool.lab.ran().pid == before.pid
+    if daemon == "killed":
+        pool.start(leader)
+    assert pool.lab.moved(before, STARTS).member == leader.name
+    comes_back(pool, pool.lab.peers(leader)[0], known)
+
+
+@needs_rsync
+@proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("stopped", ["the HADs", "all daemons"])
 def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: str) -> None:
     """It is taken, and what it replaces is saved on every member."""

@@ -12,7 +12,7 @@ from hadelect.core.replication.provenance import RECENT_MS
 from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
 from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
-from tests.e2e.host import Host
+from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS, until
 from tests.e2e.replicas import Replicas, needs_rsync, rsync, scripts_in, write_scripts
 
@@ -134,6 +134,30 @@ def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode:
     assert (copy.host, scripts_in(copy.files)) == (host, 10)
     typed(host, *command_in(warning(host, copy.name), "state forget"))
     all_ok(pool.lab.hosts)
+    pool.lab.never_two()
+
+
+@proves("state_disk_missing", mode="majority")
+@pytest.mark.parametrize("writes", [False, True])
+def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) -> None:
+    """Its old files reach no other member until the scheduler writes there."""
+    pool = keyed("majority")
+    host, disk = without_its_disk(pool)
+    with pool.quiet():
+        pool.kill(host)
+        disk.mount()
+        pool.start(host)
+        until(lambda: "hadelect restart" in pool.problem(host), STARTS, host.tail)
+        pool.have_scripts(20, *pool.lab.peers(host))
+        if writes:
+            write_scripts(pool.state(host), 11)
+        else:
+            before = pool.lab.ran()
+            host.kill(Part.CONTROLLEE)
+            pool.lab.moved(before, STARTS)
+    pool.have_scripts(11 if writes else 20)
+    saved = sorted(scripts_in(copy.files) for copy in pool.alarms(*pool.lab.peers(host)))
+    assert saved == ([20, 20] if writes else [])
     pool.lab.never_two()
 
 

@@ -192,7 +192,8 @@ def restart_if_deleted(pool: "Pool") -> None:
     """As `status` advises when the files are gone under a controllee that writes nothing."""
     for side in pool.sides.values():
         daemon = side.daemon
-        if daemon and daemon.state.live.missing and side.machine.tree and side.store.lacks_state:
+        is_gone = side.store.lacks_state or side.store.is_unused
+        if daemon and daemon.state.live.missing and side.machine.tree and is_gone:
             pool.world.referees.causes.note("an operator restarts the controllee")
             side.machine.command(Restart(0, "its state is missing"))
 

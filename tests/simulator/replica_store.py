@@ -61,6 +61,7 @@ class Catalog:
     persisted_at: int = 0
     boot: int = 0  # In which the provenance was written.
     directory: int = 0  # Where `held` was installed or taken.
+    held_at: int = 0
     note: Note = NOTED_NOTHING
     noted_at: int = 0
 
@@ -110,6 +111,11 @@ class ReplicaStore:
         """The live files are in another directory than the held version was."""
         return self.held is not None and self.directory != self.catalog.directory
 
+    @property
+    def is_unused(self) -> bool:
+        """Nothing was written to that other directory since."""
+        return self.is_elsewhere and self.changed_at <= self.catalog.held_at
+
     def is_whole(self, content: Content) -> bool:
         return content in (self.live, self.shadow) or content in self.catalog.packed
 
@@ -156,6 +162,8 @@ class ReplicaStore:
         gone = self._contents.is_empty(content) and not self._contents.is_empty(self.content)
         if gone and not effect.empty:
             raise Trouble(Failure.EMPTY, "all that the state held is gone")
+        if gap is BreakCause.OTHER_DIRECTORY and self.is_unused:
+            raise Trouble(Failure.EMPTY, "another directory, not written by the scheduler")
         self._check_room()
         if not self._contents.contains(content, self.content):
             gap = gap if gap not in {None, BreakCause.UNWATCHED} else self.obvious or gap
@@ -188,7 +196,7 @@ class ReplicaStore:
 
     def _hold(self, kept: Kept) -> None:
         self.catalog.held, self.catalog.received = kept, None
-        self.waived = False
+        self.waived, self.catalog.held_at = False, self._machine.world.now
         self._keep(kept)
         self._referees.taken(self._machine.name, kept)
         self._referees.holds(self._machine.name, kept.line.version)
@@ -279,7 +287,7 @@ class ReplicaStore:
             self.changed_at = self.switched_at = self._machine.world.now
         self.live, self.shadow = wanted.content, old
         catalog.held, catalog.received, catalog.directory = wanted, None, self.directory
-        self.waived, self.obvious = False, None
+        self.waived, self.obvious, catalog.held_at = False, None, self._machine.world.now
         self._referees.holds(self._machine.name, wanted.line.version)
         self._referees.replaced(self._machine, old)
 

@@ -174,7 +174,7 @@ def on_missing(state: Draft) -> None:
     if record.phase is Phase.COPY:
         return
     if state.writes and not state.had.flushed:
-        if record.gap is not BreakCause.EMPTY_START:
+        if record.gap not in {BreakCause.EMPTY_START, BreakCause.OTHER_DIRECTORY}:
             state.provenance = replace(record, gap=BreakCause.VANISHED)
     elif record.phase is Phase.RUNNING:
         lose_own_writes(state)
