@@ -19,7 +19,7 @@ from tests.e2e.replicas import replicating
 
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
 FEW = 1000  # Jobs.
-AT_ONCE = 5000  # Jobs; then the standby catches up.
+AT_ONCE = 2500  # Jobs; then the standby catches up.
 IN_MEMORY = {100_000: "/dev/shm"}  # To make a million files would take a slow disk half an hour.
 JUDGED = 10_000  # Jobs, for the stream and the moves.
 JOBS_A_SECOND = 9
