@@ -62,11 +62,11 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
 
 
 def may_start_at_once(rules: Rules, state: State, leading: LeaderState, mine: Replica) -> bool:
-    """The daemon must know the last leadership before ours: that leader may have written state."""
     if leading.must_prepare:
         return False
     if leading.started and state.silent_when_ready:
         return True
+    # The daemon must know the last leadership before ours: that leader may have written state.
     return mine.ready and mine.led >= leading.after and awaited(rules, state, mine) is None
 
 

@@ -17,6 +17,7 @@ import sqlite3
 import stat
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
@@ -66,10 +67,11 @@ class Events:
 
 
 class Places:
-    """The directory of each watch. For 100,000 of them a dict takes 23 MB, and SQLite 6 MB."""
+    """The directory of each watch. With one for each job, a dict would take too much memory."""
 
     def __init__(self) -> None:
         self._db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+        weakref.finalize(self, self._db.close)
         self._db.execute("CREATE TABLE places (watch INTEGER PRIMARY KEY, root, path)")
         self._db.execute("CREATE INDEX by_path ON places (root, path)")
 

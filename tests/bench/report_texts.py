@@ -15,7 +15,6 @@ trial. Mode `none` does that by design while the network is split. *never*: no n
 STAGES = "A vote on disk comes first ([stages](architecture.md#one-failover))."
 IDLE_CPU = "It also runs the election and two supervising processes, as 0.2.0 did."
 IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run."
-NO_WATCHES = "Both members shared too few inotify watches, and scanned all files instead."
 REASONS = {
     "daemon killed, against the floor": STAGES,
     "handover, against the floor": STAGES,
@@ -25,8 +24,6 @@ REASONS = {
     "idle leader's memory, none, against bare gRPC": IDLE_MEMORY,
     "idle leader's memory, majority, against bare gRPC": IDLE_MEMORY,
     "first copy of 1024 MiB, against rsync": "The leader takes a whole snapshot before it sends.",
-    "100,000 jobs: the standby's CPU for one more, against 1,000 jobs": NO_WATCHES,
-    "100,000 jobs: peak memory": NO_WATCHES,
 }
 
 METHOD = """[testing.md](testing.md#benches) has the options; `make bench` prints every figure.
@@ -42,7 +39,7 @@ METHOD = """[testing.md](testing.md#benches) has the options; `make bench` print
 - keepalived uses VRRPv3, unicast and no preemption, and advertises every 0.1 s or 1 s. The lock
   file is on a local disk, and is tried as often.
 - A copy is complete when the standby has it live, verified and on disk. So rsync is followed by a
-  sync. The jobs are files as Slurm writes them.
+  sync. The jobs are files as Slurm writes them; 100,000 of them are on a tmpfs.
 - *bare gRPC* is a Python process that only exchanges heartbeats with two others. Memory is counted
   as if no page were shared.
 - Goals are medians; those of lag and peak memory are the 99th percentile."""
