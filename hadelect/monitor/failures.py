@@ -299,6 +299,7 @@ class Run:
 
 
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
+ROUNDING = 0.1  # Seconds: a history gives a silence with one decimal.
 ENDS = (Kind.ENDED, Kind.LEFT, Kind.STARTED)
 
 
@@ -308,12 +309,34 @@ def runs_of(events: Sequence[Event], present: Present) -> list[Run]:
         by_member[event.member].append(event)
     runs = [run for name, own in by_member.items() for run in _runs(own, events, present)]
     ends = {run.member: run.end for run in runs}
+    runs += _heard_of(events, by_member, present)
     runs += [  # Its start was not read, or is older than what is kept.
         Run(member, 0, since, present.now)
         for member, since in present.running.items()
         if since >= ends.get(member, 0)
     ]
     return sorted(runs, key=lambda run: run.begin)
+
+
+def _heard_of(
+    events: Sequence[Event], by_member: Mapping[str, Sequence[Event]], present: Present
+) -> Iterator[Run]:
+    """Leaderships that only the followers' histories show. Their schedulers may have run.
+
+    Example: cm2 leads for a minute and is switched off. That minute is no outage.
+    """
+    last_terms = {name: max(event.term for event in own) for name, own in by_member.items()}
+    for place, event in enumerate(events):
+        is_unread = event.other in present.missing and event.term > last_terms.get(event.other, 0)
+        if event.kind is not Kind.FOLLOWS or not is_unread:
+            continue
+        last_terms[event.other] = event.term
+        run = Run(event.other, event.term, event.at - ROUNDING, 0, exact=False, doubt=event.doubt)
+        later = (e for e in islice(events, place, None) if e.kind in {Kind.LEADS, Kind.FOLLOWS})
+        replaced = next((e.at for e in later if e.term > run.term), None)
+        heard = _heard_until(run, replaced or present.now, events)
+        seen = present.last_seen.get(run.member, present.now)
+        yield replace(run, end=heard or replaced or max(event.at, seen))
 
 
 def _runs(own: Sequence[Event], events: Sequence[Event], present: Present) -> Iterator[Run]:
@@ -376,7 +399,8 @@ def _heard_until(run: Run, limit: float, events: Sequence[Event]) -> float | Non
         if event.other == run.member and run.begin < event.at <= limit:
             if event.kind is Kind.LOST:
                 heard[event.member] = event.at
-            elif event.kind is Kind.FOLLOWS and event.term <= run.term:
+            is_later = event.at > heard.get(event.member, 0) + ROUNDING
+            if event.kind is Kind.FOLLOWS and event.term <= run.term and is_later:
                 heard.pop(event.member, None)
     return max(heard.values(), default=None)
 

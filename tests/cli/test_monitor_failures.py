@@ -247,6 +247,29 @@ def test_a_history_that_is_read_later_changes_the_picture() -> None:
     assert not find([*events, *late], present(300, "cm2"), LIMITS)
 
 
+@pytest.mark.parametrize(
+    ("end", "outages"),
+    [
+        ([at(260, "cm1", Kind.LOST, 65, other="cm2", cause="handover")], []),
+        ([], []),
+        ([at(230, "cm1", Kind.LOST, 65, other="cm2", cause="silence")], [(230, 260)]),
+        ([at(199.95, "cm1", Kind.LOST, 65, other="cm2", cause="silence")], [(200, 260)]),
+    ],
+)
+def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
+    """While the others heard it, nothing is known of its scheduler. Its silence is an outage."""
+    events = [
+        at(100, "cm1", Kind.RUNS),
+        at(200, "cm1", Kind.LEFT, cause="handover"),
+        at(200, "cm1", Kind.FOLLOWS, 65, other="cm2"),
+        *end,
+        at(260, "cm1", Kind.LEADS, 128),
+        at(260, "cm1", Kind.RUNS, 128),
+    ]
+    found = find(events, present(300, "cm1", missing={"cm2": 260}), LIMITS)
+    assert whats(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
+
+
 def test_a_pool_that_is_stopped_and_started() -> None:
     """By an operator, the leader first: no failure. If a member was there all the while, it is."""
     events = [
