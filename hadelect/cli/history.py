@@ -5,7 +5,6 @@ Law 2: each member stamps its lines with its own wall clock; nothing here correc
 """
 
 import asyncio
-import heapq
 import json
 import sys
 import time
@@ -94,21 +93,32 @@ async def _entries(
 ) -> AsyncIterator[Entry]:
     """Of all sources, by time; warnings go to stderr. Raises Failure (3) if nothing can be read."""
     while True:
-        found = await asyncio.gather(*(source.new_lines(since) for source in sources))
+        streams = [source.new_entries(since) for source in sources]
+        firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
         if not any(source.was_read for source in sources) and not follow:
             raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
-        for source in sources:
-            for text in (*source.new_warnings(), *source.new_clock_warning()):
-                _warn(text)
-        histories = ([entry for line in lines if (entry := change_of(line))] for lines in found)
-        for entry in heapq.merge(*histories, key=lambda entry: str(entry["time"])):
-            yield entry
+        _warn_of(sources)
+        heads = {stream: first for stream, first in zip(streams, firsts, strict=True) if first}
+        while heads:
+            stream = min(heads, key=lambda one: str(heads[one]["time"]))
+            yield heads[stream]
+            if entry := await anext(stream, None):
+                heads[stream] = entry
+            else:
+                del heads[stream]
+        _warn_of(sources)
         if not follow:
             break
         await asyncio.sleep(FOLLOW_SECONDS)
     for source in sources:
         if source.half_written:
             _warn(f"{source.name}: the last line is half-written: skipped")
+
+
+def _warn_of(sources: "Sequence[HistorySource]") -> None:
+    for source in sources:
+        for text in (*source.new_warnings(), *source.new_clock_warning()):
+            _warn(text)
 
 
 def _warn(text: str) -> None:
@@ -156,20 +166,28 @@ class HistorySource(ABC):
 
     async def new_lines(self, since: str) -> list[str]:
         """All lines written since the last call."""
-        lines: list[str] = []
+        return [line async for line in self._lines(since)]
+
+    async def new_entries(self, since: str) -> AsyncIterator[Entry]:
+        """The same, parsed. Only one piece is in memory at a time."""
+        async for line in self._lines(since):
+            if entry := change_of(line):
+                yield entry
+
+    async def _lines(self, since: str) -> AsyncIterator[str]:
         more = True
         while more:
             try:
                 found = await self.piece(self.cursor, since)
             except HistoryUnreadable as error:
                 self.trouble = str(error)
-                return lines
+                return
             self.was_read, self.trouble = True, ""
             self.cursor, more = found.cursor, found.more
             self._damaged += found.damaged
             self.half_written = found.half_written
-            lines += found.lines
-        return lines
+            for line in found.lines:
+                yield line
 
     def new_warnings(self) -> Iterator[str]:
         """What has not been reported yet."""

@@ -17,6 +17,7 @@ import pytest
 
 from hadelect.cli.options import parse_time
 from hadelect.runtime.clock import stamp
+from hadelect.runtime.telemetry.history import excerpt
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 from tests.processes import command_line, completed, our_environment
@@ -93,6 +94,15 @@ def test_times(text: str, means: str | None) -> None:
     """Times as people write them, in UTC."""
     found = parse_time(text, NOW)
     assert (stamp(found) if found else None) == means
+
+
+def test_old_lines_cost_no_request(pool: Pool) -> None:
+    """And a line that follows a later one is found: the clock was set back."""
+    days = ["09:00:00"] * 1000 + ["10:00:01", "09:00:01", "10:00:02"]
+    past(pool).write_text("".join(entry(time).replace('": ', '":') for time in days))
+    found = excerpt(past(pool), since="2026-01-01T10:00:00.000Z", limit=2000)
+    assert [json.loads(line)["time"][11:19] for line in found.lines] == ["10:00:01", "10:00:02"]
+    assert not found.more
 
 
 def test_a_damaged_line_is_skipped_with_a_warning(pool: Pool, hadelect: Terminal) -> None:

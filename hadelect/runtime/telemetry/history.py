@@ -68,6 +68,7 @@ class History:
 #        delays only readers.
 
 LIMIT = 1_000_000  # Bytes per read; far less than a gRPC message may hold.
+LINE_START = b'{"time":"'
 WAITING = 8  # Readers that may wait for the thread.
 ROLES = frozenset(role.value for role in Role)
 
@@ -166,9 +167,22 @@ def _opened(path: Path) -> list[BinaryIO]:
     return files
 
 
+def _first_since(file: BinaryIO, offset: int, since: str) -> int:
+    """Skip the lines that begin with an earlier time, without parsing them.
+
+    No bisection: a clock may have been set back.
+    """
+    file.seek(offset)
+    earliest = LINE_START + since.encode()
+    while (line := file.readline(LIMIT)).endswith(b"\n") and LINE_START <= line < earliest:
+        offset += len(line)
+    return offset
+
+
 def _read(file: BinaryIO, offset: int, since: str, limit: int) -> Excerpt:
     size = os.fstat(file.fileno()).st_size
     offset = offset if offset <= size else 0  # The file was emptied.
+    offset = _first_since(file, offset, since)
     file.seek(offset)
     chunk = file.read(limit)
     end = chunk.rfind(b"\n") + 1
