@@ -4,8 +4,6 @@ A pause is for work on the scheduler, its configuration or the network: nothing 
 or moved. `disable` is HTCondor's DisableHAD: one member runs the scheduler, even after a reboot.
 """
 
-import re
-
 import click
 
 from hadelect.cli.admin import (
@@ -16,7 +14,7 @@ from hadelect.cli.admin import (
     send,
 )
 from hadelect.cli.client import entry_of, send_here
-from hadelect.cli.options import UNITS, ConfigSource, reason_option
+from hadelect.cli.options import UNITS, ConfigSource, parse_length, reason_option
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.pb.control_pb2 import (
@@ -37,10 +35,10 @@ class Length(click.ParamType[int]):
     name = "LENGTH"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        found = re.fullmatch(r"(\d+)([smhdw])", value.strip().lower())
-        if not found or not 0 < int(found[1]) * UNITS[found[2]] <= UNITS["w"] * 52:
-            self.fail(f"{value!r} is no length; write 90s, 30m, 2h or 1d", param, ctx)
-        return int(found[1]) * UNITS[found[2]]
+        seconds = parse_length(value.strip().lower()) or 0
+        if not 1 <= seconds <= UNITS["w"] * 52:
+            self.fail(f"{value!r} is no length; write 90s, 30m, 1h30m or 1d", param, ctx)
+        return round(seconds)
 
 
 absent_option = click.option(

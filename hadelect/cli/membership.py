@@ -78,7 +78,7 @@ def member() -> None:
 # --- See ---
 
 
-@member.command("list")
+@member.command("list", short_help="Show the members, and whose file differs.")
 @format_option
 @config_options
 def list_members(source: ConfigSource, form: str) -> None:
@@ -236,7 +236,7 @@ def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) 
         raise Failure(text, Exit.REFUSED)
 
 
-@member.command()
+@member.command(short_help="Add a member that runs already.")
 @click.argument("new", metavar="MEMBER")
 @click.option("--before", metavar="MEMBER", default="", help="Its place.  [default: the last]")
 @click.option("--witness", is_flag=True, help="It votes and never leads.")
@@ -267,7 +267,7 @@ def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
     return PoolProposal(members=members, witnesses=witnesses, lease_seconds=now.lease_seconds)
 
 
-@member.command()
+@member.command(short_help="Remove a member, dead or alive.")
 @click.argument("old", metavar="MEMBER")
 @change
 def remove(agreed: Agreement, old: str) -> PoolProposal:
@@ -275,7 +275,7 @@ def remove(agreed: Agreement, old: str) -> PoolProposal:
     return _with_instead(agreed.now, _known(old, agreed.now))
 
 
-@member.command()
+@member.command(short_help="Put one member in the place of another.")
 @click.argument("old")
 @click.argument("new")
 @click.option("--force", is_flag=True, help="Although NEW does not answer.")
@@ -289,7 +289,7 @@ def replace(agreed: Agreement, old: str, new: str) -> PoolProposal:
     return _with_instead(now, _known(old, now), _new_entry(new, now))
 
 
-@member.command()
+@member.command(short_help="Agree on the lists and the lease of this machine's file.")
 @functools.partial(change, takes_file=True)
 def apply(agreed: Agreement) -> PoolProposal:
     """Let the pool take HAD_LIST, HAD_WITNESS_LIST and HAD_LEASE_DURATION of this machine's file.
@@ -571,7 +571,7 @@ def _survives_in_words(result: Result) -> str:
 # --- A majority is gone for good ---
 
 
-@member.command()
+@member.command(short_help="Go on without members that are gone for good.")
 @click.option("--lost", multiple=True, metavar="MEMBER", help="Gone for good; may be repeated.")
 @dry_run_option
 @reason_option(required=True)

@@ -109,7 +109,10 @@ class Reason(click.ParamType[str]):
     name = "TEXT"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        return value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
+        from hadelect.core.text import LONGEST_REASON, shortened  # noqa: PLC0415 - as in Time
+
+        text = value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
+        return shortened(text, LONGEST_REASON)
 
 
 class Time(click.ParamType[str]):
@@ -135,11 +138,19 @@ TIME_HELP = "10m (ago), 2026-01-31, 2026-01-31T17:05 or 17:05; UTC"
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 
 
+def parse_length(text: str) -> float | None:
+    """`90s`, `1.5h` or `1h30m`, in seconds. None: not understood."""
+    part = r"(\d+(?:\.\d+)?)([smhdw])"
+    if not re.fullmatch(f"(?:{part})+", text):
+        return None
+    return sum(float(number) * UNITS[unit] for number, unit in re.findall(part, text))
+
+
 def parse_time(text: str, now: datetime) -> datetime | None:
     """`10m` ago, a day, a day and a time, or a time of today, in UTC. None: not understood."""
     text = text.strip().removesuffix("Z")
-    if ago := re.fullmatch(r"(\d+(?:\.\d+)?)([smhdw])", text):
-        return now - timedelta(seconds=min(float(ago[1]) * UNITS[ago[2]], 10**9))
+    if (ago := parse_length(text)) is not None:
+        return now - timedelta(seconds=min(ago, 10**9))
     text = re.sub(r"(?<![\d.])(\d)(?!\d)", r"0\1", text)  # People write 7:05.
     if re.match(r"\d\d:", text):
         text = f"{now:%Y-%m-%d}T{text}"

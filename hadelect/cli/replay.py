@@ -38,7 +38,7 @@ AMBIGUOUS_VERSION = "0.1.0"
 
 
 @click.command()
-@click.argument("files", nargs=-1, type=click.Path(exists=True, path_type=Path), metavar="[FILE…]")
+@click.argument("files", nargs=-1, type=click.Path(path_type=Path), metavar="[FILE…]")
 @click.option("--from", "start", type=Time(), default="", help=f"Show from then on: {TIME_HELP}.")
 @click.option("--until", type=Time(), default="", help="Show to then, not included.")
 @click.option("--verbose", is_flag=True, help="Show every event and everything that was decided.")

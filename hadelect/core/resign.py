@@ -25,7 +25,7 @@ from hadelect.core.queries import (
 )
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
-from hadelect.core.text import end_of, happening, held, stranger
+from hadelect.core.text import LONGEST_STORED_REASON, end_of, happening, held, shortened, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
     PLANNED,
@@ -161,16 +161,13 @@ def unfit_peer(rules: Rules, state: State, name: Name) -> str:
     return f"{name} is not fit: {view.standing.unfit_because or 'it is starting'}"
 
 
-MOST_SAID = 100  # Characters of a reason that are remembered: the record has little room.
-
-
 def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
     """The setting is written to disk. A leader hands over first, or refuses if nobody can lead."""
     leaves = state.leading is not None and asked.drained
     if leaves and not asked.force and (refusal := drain_refusal(rules, state)):
         state.answer(asked.id, refusal, ok=False)
         return
-    why = asked.because[:MOST_SAID] if asked.drained else ""
+    why = shortened(asked.because, LONGEST_STORED_REASON) if asked.drained else ""
     state.persist(replace(state.record, drained=asked.drained, drained_because=why))
     state.report_due = state.now
     word = "drained" if asked.drained else "undrained"

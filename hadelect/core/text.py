@@ -366,7 +366,7 @@ def promise_in_words(rules: Rules, left: int | None = None) -> str:
         return (
             "never two within one partition; each side of a partition leads"
             f"{'' if left is None else f'; {_survives(left)} now'}"
-            f" (arbitration none, {voters} members)"
+            f" (arbitration none, {voters} member{'' if voters == 1 else 's'})"
         )
     if rules.uses_lock:
         most = len(rules.identity.members) - 1
@@ -411,6 +411,18 @@ def held(hold: Hold) -> str:
 def end_of(hold: Hold) -> str:
     """The command that ends it."""
     return "hadelect resume" if hold.untouched else "hadelect enable"
+
+
+LONGEST_REASON = 500  # Characters, in the history, …
+LONGEST_STORED_REASON = 100  # … and of a pause or a drain: the record has little room.
+
+
+def shortened(text: str, most: int) -> str:
+    """Cut in the middle: a reason ends with the operator's name."""
+    if len(text) <= most:
+        return text
+    end = most // 3
+    return f"{text[: most - end - 1]}…{text[-end:]}"
 
 
 def not_known(why: str) -> str:

@@ -98,6 +98,7 @@ def test_what_cannot_be_read_exits_66(flight: Path, tmp_path: Path) -> None:
     assert (code, "line 2: an event before any state" in err) == (66, True)
     (tmp_path / "empty").mkdir()
     assert typed(str(tmp_path / "empty"))[0] == 66
+    assert typed(str(tmp_path / "nonexistent"))[0] == 66
     bad.write_text(lines[0].replace('"software":"', '"software":"9') + "".join(lines[1:])[:-5])
     code, _, err = typed(str(bad))
     assert code == 0

@@ -81,6 +81,14 @@ def test_the_holder_leads_though_it_hears_nobody(hold):
     assert not of(leader.wait(1000), Answer)
 
 
+@pytest.mark.parametrize("length", [92, 93, 500])
+def test_a_long_reason_keeps_the_operators_name(length):
+    member = Member(rules_of())
+    member.feed(Drain(1, drained=True, because=f"{'x' * length} (alice)"))
+    stored = member.state.record.drained_because
+    assert (len(stored), stored[-8:], "…" in stored) == (100, " (alice)", length > 92)
+
+
 def test_nobody_else_stands_and_nobody_is_elected():
     other = Member(replace(rules_of(), me=B), Record(config=held_by(PAUSE, A, B, C)))
     other.wait(10 * LONGEST_LEASE_MS)

@@ -18,9 +18,15 @@ from hadelect.core.frozen import dataclass, replace
 from hadelect.core.pool_config import force_refusal
 from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon
-from hadelect.core.resign import MOST_SAID
 from hadelect.core.state import PeerView, State
-from hadelect.core.text import held, not_known, stranger
+from hadelect.core.text import (
+    LONGEST_REASON,
+    LONGEST_STORED_REASON,
+    held,
+    not_known,
+    shortened,
+    stranger,
+)
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Hold, Millis, Name, Role, Rules, Term
 from hadelect.pb.control_pb2 import (
@@ -181,7 +187,6 @@ OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
 MAX_WAIT = 3600.0
 RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replication daemon.
-MAX_REASON = 500
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
 REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
@@ -358,7 +363,7 @@ class Commands:
             async with asyncio.timeout(wait):
                 if not request.force:
                     await self._daemons(Name(request.to) if request.to else None, wait)
-                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
                 if not answer.ok or request.dry_run:
                     return self._answered(answer)
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
@@ -389,7 +394,7 @@ class Commands:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._daemons(None, patience)
-                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
         except TimeoutError:
             return self._late(patience)
         return self._answered(answer)
@@ -397,7 +402,7 @@ class Commands:
     async def _retry(self, request: RetryRequest) -> CommandReply:
         """What was repaired may be the configuration: it is read first."""
         because = _because(request.reason, request.operator, "no reason given")
-        operator = request.operator[:MAX_REASON]
+        operator = request.operator[:LONGEST_REASON]
         read = await self._deps.reload(operator)
         if read.problems:
             return self._reply(
@@ -409,7 +414,7 @@ class Commands:
     async def _restart(self, request: RestartRequest) -> CommandReply:
         """Reply when the controllee runs again, or when this member gives up its place."""
         because = _because(request.reason, request.operator, "no reason given")
-        operator, wait = request.operator[:MAX_REASON], self._wait(request)
+        operator, wait = request.operator[:LONGEST_REASON], self._wait(request)
         try:
             async with asyncio.timeout(wait):
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
@@ -444,7 +449,7 @@ class Commands:
             for name in (*request.members, *request.witnesses):
                 address(name)
             async with asyncio.timeout(patience):
-                answer = await self._driver.ask(event, request.operator[:MAX_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
         except Refused as refused:
             return self._reply(False, str(refused))
         except TimeoutError:
@@ -464,14 +469,15 @@ class Commands:
         if request.begin:
             until = now + request.seconds if request.seconds else 0
             holder = Name(request.holder or self.me)
-            wanted = Hold(holder, request.untouched, because[:MOST_SAID], now, until)
+            stored = shortened(because, LONGEST_STORED_REASON)
+            wanted = Hold(holder, request.untouched, stored, now, until)
         lost = Name(request.lost) if request.lost else None
         options = (lost, tuple(map(Name, request.absent)), request.dry_run)
         try:
             async with asyncio.timeout(patience):
                 answer = await self._driver.ask(
                     lambda number: HoldPool(number, wanted, because, *options),
-                    request.operator[:MAX_REASON],
+                    request.operator[:LONGEST_REASON],
                 )
         except TimeoutError:
             return self._late(patience)
@@ -606,7 +612,7 @@ def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
 
 def _because(why: str, operator: str, otherwise: str) -> str:
     """The reason for the history: shortened and printable."""
-    said = (why or otherwise)[:MAX_REASON]
+    said = shortened(why or otherwise, LONGEST_REASON)
     words = f"{said} ({operator[:100]})" if operator else said
     return printable(words)
 
