@@ -394,6 +394,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "service_address": reply.service_address or None,
         "answered_by": reply.answered_by or None,
         "members": [_member_dict(row) for row in reply.members],
+        "faults": list(judge_pool(reply).faults),
         "warnings": list(reply.warnings),
         "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
     }

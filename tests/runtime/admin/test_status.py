@@ -74,6 +74,7 @@ def test_the_json_of_the_interface() -> None:
     told = status_dict(status_of(FACTS, {A: "0ther"}, follower(), NOW))
     assert (told["pool"], told["leader"], told["term"]) == ("pool", A, 64)
     assert (told["arbitration"], told["paused"], told["answered_by"]) == ("majority", None, B)
+    assert told["faults"] == list(judge_pool(status_of(FACTS, {}, follower(), NOW)).faults) != []
     leader, own, witness = told["members"]
     assert leader == {
         "member": A,

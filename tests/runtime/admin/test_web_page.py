@@ -113,6 +113,7 @@ def status(*rows: dict[str, Any], **more: Any) -> dict[str, Any]:
         "promise": "never two; a majority of 2 of 3 must be up: survives 1 failure now",
         "answered_by": C,
         "members": list(rows),
+        "faults": [],
         "warnings": [],
         **more,
     }
@@ -254,17 +255,34 @@ def test_a_warning_about_a_copy(look: Open, serve: Serve) -> None:
     """The page is not green, and names the member. An unknown lag is not shown as a year."""
     warned = row(A)
     warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
-    page = look(serve(status(warned, leader(B), row(C))))
+    page = look(serve(status(warned, leader(B), row(C), faults=[f"{A}: mend it"])))
     has(page, "#warnings", "mend it", "cm1")
     has(page, "#members", "7.4, lag unknown")
     assert page.locator("html").get_attribute("data-state") == "warn"
+
+
+def test_a_degraded_pool_is_amber(look: Open, serve: Serve) -> None:
+    faults = [f"{A} is drained"]
+    page = look(serve(status(row(A, drained=True), leader(B), row(C), faults=faults)))
+    has(page, "header", "cm2 leads, but the pool is degraded", "cm1 is drained")
+    assert page.locator("html").get_attribute("data-state") == "warn"
+
+
+def test_the_timeline_of_a_young_pool(look: Open, serve: Serve) -> None:
+    """Two leaders within ten minutes share the width of the lanes."""
+    young = past(period(A, ago(minutes=10), ago(minutes=5)), period(B, ago(minutes=5)))
+    page = look(serve(well(), young))
+    page.locator("#hours span").first.wait_for()
+    lane = page.locator(".lane").first
+    share = lane.locator("i").bounding_box()["width"] / lane.bounding_box()["width"]
+    assert 0.4 < share < 0.5
 
 
 def test_trouble(look: Open, serve: Serve) -> None:
     """A leader whose scheduler does not run, and two leaders, are not shown as well."""
     page = look(serve(status(row(A), leader(B, state="stop_failed"), row(C))))
     has(page, "header", "cm2 leads since", "NEGOTIATOR does not run", "It cannot be killed")
-    assert page.locator("html").get_attribute("data-state") == "warn"
+    assert page.locator("html").get_attribute("data-state") == "bad"
     page = look(serve(status(leader(A), leader(B), row(C))))
     has(page, "h1", "cm1 and cm2 lead at the same time")
     assert page.locator("html").get_attribute("data-state") == "bad"
