@@ -83,7 +83,7 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
         has("h1", f"No answer from {third.address}")
         picture("stale")
         lab.start(third)
-        has("h1", f"{first.address} leads")
+        has("h1", f"{lab.settled(first, third).address} leads")  # The lease may have run out.
         third.end()
         page.get_by_role("link", name=first.address).click()
         page.wait_for_url(f"http://{first.address}:9460/")

@@ -208,7 +208,8 @@ def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) 
     settings = {**pool.lab.settings(small), **pool.settings(small)}
     small.configure({**settings, "HAD_STATE_DIR": pool.lab.disk().state})
     pool.running(scripts=40, leader=leader)
-    delete_content(pool.state(leader))
+    with pool.frozen(leader):  # A version with only a few files less would be no accident.
+        delete_content(pool.state(leader))
     text = not_ok(leader, small.name, "cannot be saved", "--accept-unsaved")
     assert scripts_in(pool.state(small)) == 40
     typed(small, *command_in(text, "state accept"))

@@ -41,8 +41,8 @@ HOOKS = (
     Mutant(
         "a HAD_PRE_START that cannot be run does not veto",
         "core/controllee.py",
-        "    if ran.outcome is Outcome.DONE:\n        commands.start_now(",
-        "    if ran.outcome is not Outcome.FAILED:\n        commands.start_now(",
+        "    if ran.outcome is not Outcome.DONE:\n        resign_unfit(",
+        "    if ran.outcome is Outcome.FAILED:\n        resign_unfit(",
         "the scheduler starts where its disk was to be mounted first",
         test("core/test_commands.py::test_veto"),
     ),

@@ -95,8 +95,8 @@ REPLICATION = (
     Mutant(
         "a report on the copy counts, whenever it was made",
         "core/replica_gate.py",
-        "    return mine.ready and mine.led >= leading.after\n",
-        "    return mine.ready\n",
+        "mine.ready and mine.led >= leading.after and ",
+        "mine.ready and ",
         "who takes over from a leader of milliseconds starts without what that one wrote",
         test(
             "core/test_replica_gate.py::test_a_winner_whose_daemon_has_not_heard_who_led_last_asks_first"
