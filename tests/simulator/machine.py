@@ -7,6 +7,7 @@ Law: what is on the disk outlives everything but `wipe`; a process outlives noth
 from typing import TYPE_CHECKING
 
 from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdown
+from hadelect.core.replica_gate import last_led
 from hadelect.core.text import asked
 from hadelect.core.vocabulary import CommandKind, Role, Rules
 from tests.simulator.beside import Replication
@@ -219,6 +220,15 @@ class Machine:
                 self.world.say(self.name, "goes on after SIGCONT")
                 process.sigcont()
         self.world.referees.partings.note()
+
+    @property
+    def highest_term(self) -> int:
+        """Of all that its disk and its daemon know of."""
+        record, _ = self.disk.found()
+        terms = [record.term, record.led, record.promised_term] if record else [0]
+        if self.daemon is not None:
+            terms += [self.daemon.state.term, last_led(self.daemon.state)]
+        return max(terms)
 
     def wipe(self) -> None:
         self.world.say(self.name, "its state directory is emptied")

@@ -6,6 +6,7 @@ Safety is judged at every change of a tree, a role or a disk:
 2. Mode none: two trees only while their machines are parted, and `resolve_ms` longer; if only
    their own link is cut and others hear both, `resolve_ms` in all (partings.py).
 3. Never two leaderships of one term; a term's remainder names its leader; no vote given twice.
+   Only a pool that has lost every trace of a term may use it again, as a new pool would.
 4. Mode majority: fencing tokens never go backwards (unless a state directory was wiped).
 5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
@@ -56,6 +57,7 @@ class Referees:
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
         self._led: dict[Term, list[Name]] = {}
+        self._forgotten: set[Term] = set()  # At some time no disk and no daemon knew so high a one.
         self._won_by: dict[Term, Rules] = {}  # The rules by which the votes were counted.
         self._votes: dict[Term, dict[Name, Name]] = {}
         self._token = Term(0)
@@ -173,6 +175,9 @@ class Referees:
         if state.role is Role.LEADER:
             if before.role is not Role.LEADER and not self.majority:
                 self.limits.won(daemon)
+            if state.term in self._forgotten:
+                self._forgotten.remove(state.term)
+                del self._led[state.term], self._won_by[state.term]
             self._led.setdefault(state.term, []).append(daemon.name)
             first = self._led[state.term][0]
             self._won_by.setdefault(state.term, daemon.rules)
@@ -212,6 +217,9 @@ class Referees:
         """Its disk is empty, or a backup."""
         self.limits.disk_replaced(name, backup, self._configs.values())
         self._configs[name] = None
+        if not self.slowest.uses_lock:
+            remembered = max(one.highest_term for one in self.world.machines.values())
+            self._forgotten.update(term for term in self._led if term > remembered)
 
     def _check_lists(self) -> None:
         """Of the configurations on the disks, no two may elect leaders without a common voter."""

@@ -1,6 +1,8 @@
 """Each referee fires when its promise is broken on purpose, by a broken core or a broken world."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -126,6 +128,23 @@ def test_one_term_led_twice() -> None:
         world.cut([(one, other) for other in world.names if other != one])
     with pytest.raises(BrokenPromise, match="term 64 is led by cm1 and cm"):
         world.run_for(8000)
+
+
+@pytest.mark.parametrize("wiped", [2, 3])
+def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> None:
+    """Seed 419637: a pool that had lost all disks gave its seats to other members."""
+    world = settled()
+    first, second, _ = machines = list(world.machines.values())
+    led = first.daemon.state
+    heir = SimpleNamespace(name=second.name, state=led, rules=SimpleNamespace(seat=lambda _: 0))
+    world.referees.settled = False
+    for machine in machines:
+        machine.power_off()
+    for machine in machines[-wiped:]:
+        machine.wipe()
+    remembered = pytest.raises(BrokenPromise, match="is led by cm1 and cm2")
+    with remembered if wiped < len(machines) else nullcontext():
+        world.referees.role_changed(heir, led)
 
 
 def test_a_term_of_somebody_else() -> None:
