@@ -107,11 +107,19 @@ def start_now(rules: Rules, state: Draft) -> None:
     leading = state.leading
     assert leading is not None
     if leading.deadline <= state.now:
-        state.restart_at = Millis(state.now + rules.heartbeat_ms)  # Authority may be back by then.
+        start_after(state, rules.heartbeat_ms)  # Authority may be back by then.
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPED)
         return
     state.leading = replace(leading, started=True)
     state.do(Start(state.term, leading.deadline))
+
+
+def start_after(state: Draft, wait_ms: int) -> None:
+    """Plan the next start. Whatever changes the state files until then is not the controllee."""
+    assert state.leading is not None
+    state.restart_at = Millis(state.now + wait_ms)
+    if wait_ms and state.leading.started:
+        state.leading = replace(state.leading, backs_off=True)
 
 
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:

@@ -207,7 +207,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         state.leading = replace(leading, lacked=True, must_prepare=True)
         state.restart_at = state.now
     elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
-        state.restart_at = Millis(state.now + rules.heartbeat_ms)
+        commands.start_after(state, rules.heartbeat_ms)
     else:
         start_again(rules, state, because)
 
@@ -222,7 +222,7 @@ def start_again(rules: Rules, state: Draft, because: str) -> None:
         resign_unfit(rules, state, f"{name} ended {times} within HAD_RESTART_WINDOW: {because}")
         return
     state.controllee = replace(state.controllee, restarts=state.controllee.restarts + 1)
-    state.restart_at = Millis(state.now + pause_before(exits))
+    commands.start_after(state, pause_before(exits))
 
 
 def wait_for_resume(rules: Rules, state: Draft) -> None:
@@ -269,7 +269,7 @@ def restart(rules: Rules, state: Draft) -> None:
     if leading is None or due is None or state.now < due:
         return
     if leading.deadline <= state.now or lacks_state(rules, state):
-        state.restart_at = Millis(state.now + rules.heartbeat_ms)
+        commands.start_after(state, rules.heartbeat_ms)
         return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
     state.restart_at = None
@@ -293,7 +293,7 @@ def try_again(rules: Rules, state: Draft) -> None:
     name = rules.identity.controllee
     state.exits = (*[at for at in state.exits if at < state.now], state.now)
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
-    state.restart_at = Millis(state.now + pause_before(max(RESTARTS_ALONE, len(state.exits))))
+    commands.start_after(state, pause_before(max(RESTARTS_ALONE, len(state.exits))))
     if len(state.exits) <= rules.restart_limit:
         state.tell(f"{name} is tried again here: no other member could lead")
 
@@ -509,7 +509,7 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
 # --- When the replication daemon has answered ---
 #
 # 1. The state is ready: run HAD_PRE_START, then start. It is not ready: resign in favour of a
-#    member that could start at once with the newest state, once per cooldown; if there is none, try
+#    member that could start with the newest state, once per cooldown; if there is none, try
 #    again.
 # 2. A leader whose controllee has run does not resign for a silent daemon: its own files are the
 #    newest state.
@@ -532,7 +532,7 @@ def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
-    """Do not start. Resign if another member could start at once; otherwise try again."""
+    """Do not start. Resign if another member could start; otherwise try again."""
     assert state.replica is not None
     assert state.leading is not None
     words = f"{rules.identity.controllee} is not started, its state is not ready: {ran.because}"
@@ -568,7 +568,9 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     old, new = state.replica, changed.replica
     if old is None:
         return  # Replication is not configured.
-    state.replica, state.replica_at = new, state.now
+    state.replica = new
+    if not (changed.silent and old.lag_ms):  # Silence does not make a copy younger.
+        state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
     if new.problem != old.problem:
         state.report_due = state.now

@@ -66,6 +66,8 @@ def may_start_at_once(rules: Rules, state: State, leading: LeaderState, mine: Re
         return False
     if leading.started and state.silent_when_ready:
         return True
+    if leading.backs_off:
+        return False
     # The daemon must know the last leadership before ours: that leader may have written state.
     return mine.ready and mine.led >= leading.after and awaited(rules, state, mine) is None
 
@@ -74,7 +76,7 @@ def allow_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> N
     assert state.leading is not None
     wanted = state.replica and awaited(rules, state, state.replica)
     given_up = wanted[0] if wanted else None
-    state.leading = replace(state.leading, must_prepare=False, given_up=given_up)
+    state.leading = replace(state.leading, must_prepare=False, backs_off=False, given_up=given_up)
     commands.start(rules, state, cause, old)
 
 
@@ -92,7 +94,8 @@ def heard_of_newer(rules: Rules, state: State) -> bool:
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
     """Why the start has to wait, in words."""
     wanted = awaited(rules, state, mine)
-    if wanted is None and state.leading and state.leading.must_prepare:
+    leading = state.leading
+    if wanted is None and leading and (leading.must_prepare or leading.backs_off):
         return mine.problem or "its replication daemon checks the state files first"
     if wanted is None:
         unheard = "its replication daemon has not heard yet who led last"
@@ -151,20 +154,20 @@ def told_of(rules: Rules, state: State) -> Told:
     """The part of the leadership that the replication daemon must know."""
     leading = state.leading
     if state.role is Role.LEADER and leading is not None:
-        term, stopped = writes_under(rules, state), is_stopped(rules, state)
+        term, stopped = writes_under(rules, state), is_stopped(rules, state, leading)
         leaving = state.leaving is not None
         return Told(state.leader, term, True, leading.started, stopped, state.since, leaving)
     leads = leader_lives(state, state.now) or may_lead_on(rules, state)
     return Told(state.leader if leads else None, last_led(state))
 
 
-def is_stopped(rules: Rules, state: State) -> bool:
-    """Whether the controllee has ended, and waits for the end of a pause or for its state.
+def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
+    """Whether the controllee has ended, and waits: in a pause, in a backoff, or for its state.
 
-    An ordinary restart does not count: it must not wait for a version of the last writes.
+    A restart at once does not count: it must not wait for a version of the last writes.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
-    return (ended and rules.paused) or state.gate.run is not None
+    return (ended and (rules.paused or leading.backs_off)) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:
@@ -283,7 +286,11 @@ def successor(rules: Rules, state: State) -> Name | None:
 
 
 def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
-    """A member that could start at once when we cannot: no peer that we reach has a newer copy."""
+    """A member that could start when we cannot: no peer that we reach has a newer copy.
+
+    A daemon that has heard of our leadership no longer says "ready", since we might have written.
+    So it is enough that we have a problem and that member has none.
+    """
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
     held = [mine.version, *(said.version for _, said in copies)]
@@ -291,7 +298,7 @@ def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
         peer.name
         for peer, said in copies
         if peer.name in fit
-        and said.ready
+        and (said.ready or (mine.problem and said.version is not None))
         and not said.problem
         and not any(newer(version, said.version) for version in held)
     )

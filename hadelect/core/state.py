@@ -171,6 +171,7 @@ class LeaderState:
     started: bool = False  # The supervisor was told to start the controllee.
     lacked: bool = False  # The last start found no state, and none has run since.
     must_prepare: bool = False  # Somebody may have changed the files: the next start asks first.
+    backs_off: bool = False  # The controllee has ended, and its next start was put off.
     given_up: Version | None = None  # The last start was allowed without this newer version.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.

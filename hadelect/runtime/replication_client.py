@@ -3,7 +3,8 @@
 Law 1: either side may restart alone. Unanswered requests are sent again. Each stream begins with
        what the daemon must know about the leadership.
 Law 2: if nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
-       counts as not answering. Its copy keeps its version, but is not ready.
+       counts as not answering. Its copy keeps its version, but is not ready. It stops being ready
+       after OVERDUE_SECONDS already: no first start relies on an old report.
 Law 3: every command ends: done, failed, or unknown because the daemon is silent.
 Law 4: the daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
        this process.
@@ -50,6 +51,7 @@ from hadelect.runtime.net.wire import (
 
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
+OVERDUE_SECONDS = 1.2
 SILENT_SECONDS = 3.0
 COMPARE_SECONDS = 5.0  # A planned stop waits so long at most; daemons of 0.2.0 never answer.
 LONGEST_BACKOFF = 1.0  # Seconds between two attempts to connect.
@@ -83,7 +85,8 @@ class ReplicationClient(Observer):
         self._deps = deps
         self._hear = hear
         self._counting = counting
-        self._replica = UNKNOWN_YET  # Until the daemon reports its copy.
+        self._reported = UNKNOWN_YET  # The daemon's last report.
+        self._replica = UNKNOWN_YET  # What the core was told last.
         self._outbox: asyncio.Queue[pb.FromHad] | None = None  # Of the present stream, if any.
         self._told: pb.Told | None = None  # The last Told on this stream.
         self._daemons: pb.Daemons | None = None  # The last Daemons on this stream.
@@ -210,9 +213,14 @@ class ReplicationClient(Observer):
 
     async def _listen(self, call: Any) -> None:
         """Read until the daemon ends the stream. Raises TimeoutError if it is silent too long."""
+        loop = asyncio.get_running_loop()
         while True:
-            async with asyncio.timeout(SILENT_SECONDS):
-                said = await call.read()
+            overdue = loop.call_later(OVERDUE_SECONDS, self._overdue)
+            try:
+                async with asyncio.timeout(SILENT_SECONDS):
+                    said = await call.read()
+            finally:
+                overdue.cancel()
             if not isinstance(said, bytes):
                 return
             self._take(parsed(said))
@@ -241,9 +249,10 @@ class ReplicationClient(Observer):
 
     def _take(self, said: pb.ToHad) -> None:
         """Handle one message. Raises ProtocolError."""
+        if said.HasField("replica"):
+            self._reported = take_replica(said.replica)
+        self._changed(self._reported)  # Any message renews the last report.
         match said.WhichOneof("message"):
-            case "replica":
-                self._changed(take_replica(said.replica))
             case "done":
                 because = words(said.done.because, "because")
                 self._end(said.done.id, Outcome.DONE, because)
@@ -255,7 +264,7 @@ class ReplicationClient(Observer):
             case "said":
                 self._hear(ReplicationSaid(words(said.said.because, "said"), said.said.warning))
             case _:
-                pass  # A message of a later version.
+                pass  # The report, or a message of a later version.
 
     def _changed(self, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
@@ -269,10 +278,18 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        last = replace(self._replica, fetched_percent=None)
+        self._reported = replace(self._doubted(SILENT_SECONDS), problem=self._no_answer_text())
+        self._changed(self._reported, silent=True)
+
+    def _overdue(self) -> None:
+        self._changed(self._doubted(OVERDUE_SECONDS), silent=True)
+
+    def _doubted(self, silent_seconds: float) -> Replica:
+        """What still holds of the last report after that silence."""
+        last = self._reported
         if last.version is not None and not last.lag_ms:  # That may have ended in its silence.
-            last = replace(last, lag_ms=Millis(round(SILENT_SECONDS * 1000)))
-        self._changed(replace(last, ready=False, problem=self._no_answer_text()), silent=True)
+            last = replace(last, lag_ms=Millis(round(silent_seconds * 1000)))
+        return replace(last, ready=False, fetched_percent=None)
 
     def _no_answer_text(self) -> str:
         return (

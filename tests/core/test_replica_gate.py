@@ -540,6 +540,41 @@ def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> 
     assert of(ended(member, DONE), Start)
 
 
+def backing_off() -> Member:
+    """Its controllee has crashed twice. The first restart came at once."""
+    member = running(copy_of(5))
+    member.feed(exits(member))
+    assert not told_of(member.rules, member.state).stopped
+    assert of(member.wait(1), Start)
+    member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
+    member.feed(exits(member))
+    return member
+
+
+def test_a_start_after_a_backoff_asks_the_daemon() -> None:
+    """Seed 419594: a backup was copied over the files of a scheduler that would not start."""
+    member = backing_off()
+    assert told_of(member.rules, member.state).stopped
+    effects = member.wait(member.state.restart_at - member.state.now)
+    assert asked(effects).errand is PREPARE
+    assert not of(effects, Start)
+    assert of(ended(member, DONE), Start)
+    assert not told_of(member.rules, member.state).stopped
+
+
+def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
+    member = backing_off()
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    assert of(member.wait(member.state.restart_at - member.state.now), Start)
+
+
+def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
+    member = standby(copy_of(5, lag_ms=4_000))
+    member.wait(1_200)
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=4_000, ready=False), silent=True))
+    assert copy_now(member.state, member.state.now).lag_ms == 5_200
+
+
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:
     """That is the daemon's word, and it counts."""
     member = running(copy_of(5))

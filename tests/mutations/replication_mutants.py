@@ -275,6 +275,22 @@ REPLICATION = (
         test("core/test_replica_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
     ),
     Mutant(
+        "the start after a backoff asks nobody",
+        "core/replica_gate.py",
+        "    if leading.backs_off:\n        return False\n",
+        "",
+        "a backup that was copied in between two crashes passes for the scheduler's writes",
+        test("core/test_replica_gate.py::test_a_start_after_a_backoff_asks_the_daemon"),
+    ),
+    Mutant(
+        "only a ready member is an heir",
+        "core/replica_gate.py",
+        "(said.ready or (mine.problem and said.version is not None))",
+        "said.ready",
+        "a winner that cannot start leads for ever, beside members with whole copies",
+        test("simulator/test_replication.py::test_a_winner_whose_daemon_is_frozen_gives_way"),
+    ),
+    Mutant(
         "a start is not checked again after its hook",
         "core/controllee.py",
         "    elif replica_gate.heard_of_newer(rules, state):\n",

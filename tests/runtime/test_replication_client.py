@@ -259,6 +259,18 @@ async def test_a_daemon_that_says_nothing_does_not_answer(
         assert "does not answer" in (await side.changed(lambda copy: not copy.ready)).problem
 
 
+async def test_a_copy_is_not_ready_while_its_daemon_is_overdue(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(replication_client, "OVERDUE_SECONDS", 0.2)
+    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 60)
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        reported = await side.changed(lambda copy: copy.ready)
+        doubted = Replica(reported.version, lag_ms=Millis(200))
+        assert await side.next() == ReplicaChanged(doubted, silent=True)
+        await daemon.say(pb.ToHad(counts=pb.Counts()))
+        assert await side.next() == ReplicaChanged(reported)
+
+
 async def test_a_last_copy_has_its_time(tmp_path: Path) -> None:
     """Then it failed, and the daemon is told that nobody waits."""
     async with both(tmp_path, flush_seconds=0.1) as (side, daemon):

@@ -3,6 +3,7 @@
 Law 1: either side may end alone; the first words of every stream say all that the other must know,
        and what was not answered is asked again.
 Law 2: a daemon that says nothing for SILENT_MS (it says something every second) does not answer.
+       After OVERDUE_MS already its copy is not ready.
 Law 3: every errand ends: done, failed, or unknown because the daemon is silent.
 """
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationDaemon
     from tests.simulator.world import World
 
+OVERDUE_MS = 1_200
 SILENT_MS = 3_000
 WORD_MS = 800  # Between two words of the daemon, at the longest.
 DIAL_MS = (1, 1_000)  # Until HAD tries again to reach a daemon that was not there.
@@ -57,6 +59,7 @@ class ReplicaClient:
         self._told: Told | None = None
         self._daemons: Daemons | None = None
         self._replica = UNKNOWN_YET  # As HAD heard it last.
+        self._doubted: Replica | None = None  # The last report, while the next word is overdue.
         self._asked: dict[int, Run] = {}
         self._to_had, self._from_had = Pipe(world), Pipe(world)
 
@@ -80,7 +83,7 @@ class ReplicaClient:
             had.later(SILENT_MS, self._dial, had)
             return
         self._open, self._answers, self._told, self._daemons = True, False, None, None
-        self._serial += 1
+        self._serial, self._doubted = self._serial + 1, None
         beside.later(self._from_had.delay(), beside.greet, self._serial)
         self._tell(had)
         for run in self._asked.values():
@@ -109,12 +112,27 @@ class ReplicaClient:
         """By SIGSTOP: HAD waits for the next word."""
         had = self._had
         if had is not None and daemon is self._beside:
-            wait = SILENT_MS - self._world.dice.randint(0, WORD_MS)
-            had.later(wait, self._look_whether_it_speaks, had, daemon.stops)
+            quiet_ms = self._world.dice.randint(0, WORD_MS)
+            had.later(OVERDUE_MS - quiet_ms, self._look_whether_overdue, had, daemon.stops)
+            had.later(SILENT_MS - quiet_ms, self._look_whether_it_speaks, had, daemon.stops)
+
+    def replication_goes_on(self) -> None:
+        """After SIGCONT its next word renews its last report."""
+        if self._doubted is not None:
+            self._to_hads_ear(ReplicaChanged(self._doubted))
+
+    def _is_still_stopped(self, stops: int) -> bool:
+        beside = self._beside
+        return self._open and beside is not None and beside.stopped and beside.stops == stops
+
+    def _look_whether_overdue(self, had: "Daemon", stops: int) -> None:
+        if self._is_still_stopped(stops) and had is self._had:
+            self._doubted = self._doubted or self._replica
+            self._changed(had, replace(self._replica, ready=False), silent=True)
 
     def _look_whether_it_speaks(self, had: "Daemon", stops: int) -> None:
         beside = self._beside
-        if beside is None or not beside.stopped or beside.stops != stops or not self._open:
+        if beside is None or not self._is_still_stopped(stops):
             return
         self._open = False
         beside.later(0, beside.hear_from_had, self._serial, HadGone())
@@ -217,6 +235,7 @@ class ReplicaClient:
         self._answers = self._open
         match word:
             case ReplicaChanged():
+                self._doubted = None
                 self._changed(had, word.replica)
             case CommandFinished():
                 self._end(had, word.id, word.outcome, word.because)

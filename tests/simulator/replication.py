@@ -265,6 +265,10 @@ class ReplicationDaemon(Sleeper):
         self.stops += 1
         self.side.client.replication_stopped(self)
 
+    def sigcont(self) -> None:
+        self.side.client.replication_goes_on()
+        super().sigcont()
+
     def wish(self) -> Millis:
         return self._policy.wake_at(self.rules, self.state)
 

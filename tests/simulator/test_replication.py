@@ -87,6 +87,30 @@ def test_a_crash_loses_no_more_than_the_lag() -> None:
     assert missing in {NOTHING, before}
 
 
+@pytest.mark.parametrize("frozen_ms", [1_300, 2_100])
+def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None:
+    """Seed 415403: its HAD had not missed it yet, and the leader had written on."""
+    pool = pool_with()
+    for name in (CM1, CM2, CM3):
+        pool.daemon_of(name).sigstop()
+    pool.world.run_for(frozen_ms)
+    pool.world.machines[CM1].kill_daemon()
+    pool.world.run_for(500)
+    assert pool.world.leaders() == [CM2]
+    assert pool.world.machines[CM2].tree is None
+
+
+def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:
+    pool = pool_with()
+    pool.daemon_of(CM2).sigstop()
+    pool.world.run_for(1_300)
+    pool.world.machines[CM1].kill_daemon()
+    pool.world.run_for(4_000)
+    (leader,) = pool.world.leaders()
+    assert leader != CM2
+    assert pool.world.machines[leader].tree is not None
+
+
 def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
     """Seed 800885: nobody can have noticed. Nothing starts on nothing; it comes back first."""
     pool = pool_with()
