@@ -5,10 +5,12 @@ import shutil
 from collections.abc import Callable
 from functools import partial
 
+import pytest
+
 from tests.e2e.administrator import typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, until
+from tests.e2e.lab import PATIENCE, STARTS, until
 from tests.e2e.replicas import PORT, Replicas
 
 Replicated = Callable[..., Replicas]
@@ -178,10 +180,29 @@ def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Rep
     pool.lost_nothing()
 
 
-@proves("state_cold_start", mode="majority")
-def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated) -> None:
+@proves("replication_daemon_killed")
+@pytest.mark.parametrize("ends", ["its HAD is killed", "a power cut"])
+def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends) -> None:
+    pool = replicated(mode)
+    leader = pool.running(scripts=10)
+    winner = pool.lab.peers(leader)[0]
+    before, known = pool.lab.ran(), pool.grown()
+    pool.everywhere(known)
+    with pool.frozen(winner):
+        until(lambda: not pool.copies(winner)[winner.name]["ready"], STARTS, winner.tail)
+        if ends == "a power cut":
+            pool.power_cut(leader)
+        else:
+            leader.kill(Part.DAEMON)
+        assert pool.lab.moved(before, pool.lab.pool.bound + STARTS).member != winner.name
+    pool.lost_at_most(2, known)
+    pool.lab.never_two()
+
+
+@proves("state_cold_start")
+def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated, mode: str) -> None:
     """Two members have lost all, and the one that has the state comes up late."""
-    pool = replicated("majority")
+    pool = replicated(mode)
     has_state = pool.running(scripts=10)
     others, before = pool.lab.peers(has_state), pool.lab.ran()
     pool.stop_all()

@@ -169,6 +169,30 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
 
 @needs_rsync
 @proves("state_rolled_back", mode="majority")
+@pytest.mark.parametrize("trouble", ["crashes", "is vetoed"])
+def test_a_backup_is_copied_in_between_two_starts(keyed: Replicated, tmp_path, trouble) -> None:
+    """No other member may lead, so the leader tries again and again."""
+    veto = tmp_path / "veto"
+    pool = keyed("majority", HAD_PRE_START=f"/usr/bin/test ! -e {veto}", HAD_RESTART_LIMIT=1)
+    leader, backup = backed_up(pool)
+    standbys = pool.lab.peers(leader)
+    for standby in standbys:
+        typed(standby, "drain", standby.name, "--reason", "away")
+    before, known = pool.lab.ran(), pool.grown()
+    pool.everywhere(known)
+    if trouble == "is vetoed":
+        veto.touch()
+    leader.kill(Part.CONTROLLEE)
+    until(lambda: "is tried again here" in leader.log.read_text(), STARTS, leader.tail)
+    pool.everywhere(pool.jobs(leader))
+    rsync(backup, pool.state(leader))
+    veto.unlink(missing_ok=True)
+    assert pool.lab.moved(before, STARTS).member == leader.name
+    comes_back(pool, standbys[0], known)
+
+
+@needs_rsync
+@proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("stopped", ["the HADs", "all daemons"])
 def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: str) -> None:
     """It is taken, and what it replaces is saved on every member."""
