@@ -1,7 +1,7 @@
 """Which build this is: the release, or the commit before it from which this code comes.
 
-Law: the running code is named correctly, even in a clone that was pulled and not installed again.
-     This module does not run git: it reads some small files, once per process.
+The running code is named correctly, even in a clone that was pulled and not installed again.
+This module does not run git: it reads some small files, once per process.
 """
 
 import os

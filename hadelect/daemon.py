@@ -1,12 +1,12 @@
 """The daemon: `python -m hadelect.daemon ARGS`, a child of the supervisor. It puts all parts
 together.
 
-Law 1: everything that an operator must put right stops the start: all problems at once, one line
-       each, exit code 78 (75 if they may pass by themselves).
-Law 2: our own bug ends this process at once; the supervisor makes that safe.
-Law 3: once the member runs, the event loop touches no file and no resolver.
-Law 4: the end waits for no hung disk, resolver, client or reader of stderr. It calls os._exit as
-       soon as the last messages are out or their time is over.
+1. Everything that an operator must put right stops the start: all problems at once, one line
+   each, exit code 78 (75 if they may pass by themselves).
+2. Our own bug ends this process at once; the supervisor makes that safe.
+3. Once the member runs, the event loop touches no file and no resolver.
+4. The end waits for no hung disk, resolver, client or reader of stderr. It calls os._exit as
+   soon as the last messages are out or their time is over.
 """
 
 import gc
@@ -42,7 +42,7 @@ from hadelect.supervisor.linux import Notifier
 CONFIGURATION = 78  # EX_CONFIG
 BUG = 70  # EX_SOFTWARE
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
-STOP_SECONDS = 30.0  # Plus the time of controllee and hooks; then a clean stop is given up.
+STOP_SECONDS = 30.0  # Plus the time of scheduler and hooks; then a clean stop is given up.
 LAST_WORDS_SECONDS = 0.5  # For Resign, the clean record and Goodbye, without a supervisor.
 RESPITE_SECONDS = 0.05  # For a successor on this same machine, before this member shuts down.
 STDERR_SECONDS = 0.5  # For stderr to be read.

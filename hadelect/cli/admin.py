@@ -56,7 +56,7 @@ from hadelect.runtime.admin.health import RUNNING, leaders
 RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.
 GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
-ORDER_SECONDS = 60.0  # A leader hands over first, and its controllee may take its time to stop.
+ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
 GOES_ON = "the pool may still carry it out; see `hadelect status`"
 
@@ -139,8 +139,8 @@ def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> 
 
 # --- hadelect handover ---
 #
-# Law: "moved" means that the controllee runs on the new leader and stays up, not that a member
-#      agreed to lead.
+# "moved" means that the scheduler runs on the new leader and stays up, not that a member
+# agreed to lead.
 
 
 def wait_option(seconds: float) -> Callable[[Command], Command]:
@@ -163,14 +163,14 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
 @click.option(
     "--force",
     is_flag=True,
-    help="Although the old controllee cannot be killed (you vouch for its death), the state is too"
+    help="Although the old scheduler cannot be killed (you vouch for its death), the state is too"
     " old or deleted, the last changes would be lost, or the primary leads. Needs --reason.",
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     source: ConfigSource, member: str, to: str, dry_run: bool, wait: float, reason: str, force: bool
 ) -> CommandReply:
-    """Move the leadership and its controllee to another member, without overlap."""
+    """Move the leadership and its scheduler to another member, without overlap."""
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
     if member and to:
@@ -182,7 +182,7 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
-    """Hand over, and wait until the controllee runs on the new leader. Raises Failure."""
+    """Hand over, and wait until the scheduler runs on the new leader. Raises Failure."""
     until = boottime() + request.wait_seconds
     before = _leader(await ask(pool))
     reply = await send(pool, request, request.wait_seconds)
@@ -213,7 +213,7 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait until the new leader runs its controllee.
+    """Wait until the new leader runs its scheduler.
 
     That is another member than the leader `before`, unless the reply names the old one.
     """
@@ -231,7 +231,7 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """`reply` if the controllee of `started` still runs in a moment, else what became of it."""
+    """`reply` if the scheduler of `started` still runs in a moment, else what became of it."""
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started):
         if boottime() >= until:
@@ -243,7 +243,7 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
     """`now`: the present leader."""
-    name = now.controllee.name or "its controllee"
+    name = now.controllee.name or "its scheduler"
     text = (
         f"{member} has started {name}, but it ended again at once:"
         f" `hadelect history --member {member}` says why"
@@ -261,7 +261,7 @@ def _too_late(now: MemberStatus | None) -> CommandReply:
     if now is None:
         text = "agreed, but nobody has taken over yet; see `hadelect status`"
         return CommandReply(ok=False, text=text, late=True)
-    name, state = now.controllee.name or "its controllee", now.controllee.state or "unknown"
+    name, state = now.controllee.name or "its scheduler", now.controllee.state or "unknown"
     text = f"{now.member} leads, but {name} is not running there yet ({state}); see its log"
     return CommandReply(ok=False, text=text, leader=now.member, late=True)
 

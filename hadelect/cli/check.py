@@ -1,6 +1,6 @@
 """`hadelect check`, and `check config`: judge a configuration before anything is started.
 
-Law: the first line and the exit code follow the convention of monitoring plug-ins:
+The first line and the exit code follow the convention of monitoring plug-ins:
 0 ok, 1 warning, 2 critical, 3 unknown (a file cannot be read).
 """
 

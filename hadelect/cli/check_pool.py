@@ -1,10 +1,10 @@
 """`hadelect check pool`: judge the running pool for a monitoring system.
 
-Law 1: all members are asked at once, each for itself; the answer comes within two seconds. Where
-       HTCondor's tools are installed, its machines are asked meanwhile, for at most `--within`.
-Law 2: the first line and the exit code follow the convention of monitoring plug-ins: 0 ok,
-       1 warning, 2 critical (no answer, no leader, two of them, no scheduler, two contents of one
-       version of the state), 3 unknown (the configuration is faulty).
+1. All members are asked at once, each for itself; the answer comes within two seconds. Where
+   HTCondor's tools are installed, its machines are asked meanwhile, for at most `--within`.
+2. The first line and the exit code follow the convention of monitoring plug-ins: 0 ok,
+   1 warning, 2 critical (no answer, no leader, two of them, no scheduler, two contents of one
+   version of the state), 3 unknown (the configuration is faulty).
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
 from hadelect.core.queries import lag_in_words
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
-from hadelect.runtime.admin.health import Verdict, judge_pool, leaders
+from hadelect.runtime.admin.health import Verdict, judge_pool, leaders, other_warnings
 
 NOTABLE_LAG = 1.0  # Seconds that a copy is behind.
 
@@ -59,7 +59,7 @@ class Findings:
 
     critical: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    told: tuple[str, ...] = ()  # What was asked.
+    asked: tuple[str, ...] = ()  # What was asked.
 
 
 @click.command("pool")
@@ -106,7 +106,7 @@ def report_of(
     stopped = any(row.controllee.state == "stopped" for row in leaders(view))
     critical = [health.line] if health.code == Verdict.NO_LEADER or stopped else []
     critical += [*conflicts(rows), *htcondor.critical]
-    warnings = [*health.faults, *view.warnings, *versions(rows)]
+    warnings = [*health.faults, *other_warnings(view), *versions(rows)]
     warnings += missing_copies(rows) if replicates else ()
     warnings += missing if health.code != Verdict.NO_ANSWER else ()
     warnings += htcondor.warnings
@@ -117,7 +117,7 @@ def report_of(
         critical=tuple(critical),
         warnings=tuple(dict.fromkeys(warnings)),
         state=tuple(copy_text(row) for row in rows if row.HasField("replica")),
-        htcondor=htcondor.told,
+        htcondor=htcondor.asked,
     )
 
 
@@ -172,10 +172,10 @@ async def missing_daemons(pool: PoolView) -> list[str]:
 
 # --- HTCondor: is each machine configured for all central managers? ---
 #
-# Law 1: HTCondor's own tools answer (condor_status, condor_config_val). Without them nothing is
-#        checked.
-# Law 2: no machine is waited for longer than the given time. Execute nodes come and go: only a
-#        central manager that does not answer is a finding.
+# 1. HTCondor's own tools answer (condor_status, condor_config_val). Without them nothing is
+#    checked.
+# 2. No machine is waited for longer than the given time. Execute nodes come and go: only a
+#    central manager that does not answer is a finding.
 
 AT_ONCE = 8  # Processes.
 SHOWN = 3  # Machines named in one finding.
@@ -241,11 +241,11 @@ async def run_tool(*command: str) -> tuple[str, str]:
             process.kill()
         await process.wait()
         raise
-    told, complaint = out.decode(errors="replace"), err.decode(errors="replace")
-    if process.returncode and not told.strip() and "Not defined" not in complaint:
+    output, complaint = out.decode(errors="replace"), err.decode(errors="replace")
+    if process.returncode and not output.strip() and "Not defined" not in complaint:
         first = printable(complaint.strip().partition("\n")[0])
         raise ToolError(first or f"exit code {process.returncode}")
-    return told, complaint
+    return output, complaint
 
 
 async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
@@ -282,12 +282,12 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
     try:
         async with asyncio.timeout_at(end), turns:
             words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
-            told, complaint = await run_tool("condor_config_val", *words)
+            output, complaint = await run_tool("condor_config_val", *words)
     except (ToolError, TimeoutError):
         return machine
     undefined = re.findall(r"^Not defined: (\w+)$", complaint, re.MULTILINE)
     defined = [name for name in NAMES if name not in undefined]  # One line for each, in order.
-    return replace(machine, values=dict(zip(defined, told.splitlines(), strict=False)))
+    return replace(machine, values=dict(zip(defined, output.splitlines(), strict=False)))
 
 
 # --- judging ---
@@ -333,8 +333,8 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
                 f"ALLOW_NEGOTIATOR on {names_of(refusing)} lacks {host}: no job there is matched"
                 " while that member leads"
             )
-    told = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
-    return Findings(tuple(critical), tuple(warnings), (told,))
+    setting = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
+    return Findings(tuple(critical), tuple(warnings), (setting,))
 
 
 def is_same(host: str, name: str, ip: str, known: Addresses) -> bool:

@@ -1,9 +1,9 @@
 """Talks gRPC to members: asks for the status, follows it, gives commands.
 
-Law 1: all members are asked at once, with one time limit; a member that is down delays no answer.
-Law 2: a member that does not answer is a value with the reason (`NoAnswer`), not an exception.
-Law 3: commands go through the local Unix socket only, where owner and group decide who may give
-       them; the local member passes them on to the leader.
+1. All members are asked at once, with one time limit; a member that is down delays no answer.
+2. A member that does not answer is a value with the reason (`NoAnswer`), not an exception.
+3. Commands go through the local Unix socket only, where owner and group decide who may give
+   them; the local member passes them on to the leader.
 """
 
 import os
@@ -13,7 +13,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # … and nothing forks 
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,10 +28,17 @@ from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
 from hadelect.core.text import not_known, stranger
-from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import refused_start
-from hadelect.runtime.admin.health import LEADER, NOBODY_FIT, UNREACHABLE, hold_warning, still_unfit
+from hadelect.runtime.admin.health import (
+    LEADER,
+    UNREACHABLE,
+    add_warnings,
+    hold_warning,
+    still_unfit,
+    tags_of,
+)
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
@@ -187,8 +194,8 @@ async def _fetch_status(
 
     try:
         async with asyncio.timeout(POOL_SECONDS):
-            told = await in_a_daemon_thread("http", lambda: status_json(where, POOL_SECONDS))
-        reply = ParseDict(told, StatusReply(), ignore_unknown_fields=True)
+            document = await in_a_daemon_thread("http", lambda: status_json(where, POOL_SECONDS))
+        reply = ParseDict(document, StatusReply(), ignore_unknown_fields=True)
     except TimeoutError:
         return NoAnswer(member, "no answer in time")
     except ParseError:
@@ -201,8 +208,8 @@ async def _fetch_status(
 
 # --- One view of several answers ---
 #
-# Law: no row is changed to agree with another: if two members say that they lead, the view has two
-#      leaders.
+# No row is changed to agree with another: if two members say that they lead, the view has two
+# leaders.
 
 
 def merge_answers(answers: Answers) -> StatusReply:
@@ -279,17 +286,19 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
         view.pool, view.answered_by = chosen.pool, chosen.answered_by
         view.arbitration, view.promise = chosen.arbitration, chosen.promise
         view.service_address = chosen.service_address
+        if chosen.HasField("failures_left"):
+            view.failures_left = chosen.failures_left
     if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):
         view.paused.CopyFrom(held)
     view.leader = newest.member if newest else ""
     view.term = newest.term if newest else max((row.term for row in rows), default=0)
-    view.warnings.extend(_warnings(answers, replies, rows))
+    add_warnings(view, _warnings(answers, replies, rows))
     return view
 
 
 def _warnings(
     answers: Answers, order: list[StatusReply], rows: list[MemberStatus]
-) -> Iterable[str]:
+) -> Iterator[str | TaggedWarning]:
     sources: dict[str, list[str]] = {}
     listed = {row.member for row in rows}
     strangers = [reply.answered_by for reply in order if reply.answered_by not in listed]
@@ -297,23 +306,27 @@ def _warnings(
     for reply in order:
         for text in reply.warnings:
             sources.setdefault(text, []).append(reply.answered_by)
-    if any(row.role == LEADER for row in rows):
-        sources.pop(NOBODY_FIT, None)  # Said by a member that is cut off, or refused.
-    warnings = [  # "here" in a warning is one machine: name it unless all members say the same.
-        text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
-        for text, members in sources.items()
-    ]
-    reached = {row.member for row in rows if row.reachable}
-    missing = [
-        f"{one.member} did not answer here ({one.why})"
-        + ("; the others reach it, this is what they say of it" if one.member in reached else "")
-        for one in answers.missing
-    ]
     refusals = refused_start.problems(answers.pool.state_dir)
     here = [f"HAD on this machine has refused to start: {text}" for text in refusals]
     if here or not answers.replies:
         here.append("to start HAD on a member: `systemctl start hadelect-had`")
-    return dict.fromkeys([*here, *map(stranger, strangers), *warnings, *missing])
+    yield from dict.fromkeys([*here, *map(stranger, strangers)])
+    tags = {one.text: one for reply in order for one in tags_of(reply)}
+    is_led = any(row.role == LEADER for row in rows)
+    for text, members in sources.items():
+        # "here" in a warning is one machine: name it unless all members say the same.
+        shown = text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
+        if (tag := tags.get(text)) is None:
+            yield shown
+        elif not (is_led and tag.kind == TaggedWarning.KIND_NOBODY_FIT):  # That member is cut off.
+            yield TaggedWarning(kind=tag.kind, text=shown, member=tag.member, because=tag.because)
+    reached = {row.member for row in rows if row.reachable}
+    for one in answers.missing:
+        text = f"{one.member} did not answer here ({one.why})"
+        if one.member in reached:
+            text += "; the others reach it, this is what they say of it"
+        kind = TaggedWarning.KIND_UNREACHABLE
+        yield TaggedWarning(kind=kind, text=text, member=one.member, because=one.why)
 
 
 # --- Follow the status ---

@@ -1,6 +1,6 @@
 """`hadelect had` and `hadelect replication`: become the supervisor and the replication daemon.
 
-Law: this process does not stay. The memory that click and its imports take is gone with the exec:
+This process does not stay. The memory that click and its imports take is gone with the exec:
 the process that keeps "never two" is the standard library and nothing else.
 """
 
@@ -49,7 +49,7 @@ def had(
 ) -> None:
     """Run this central manager's HAD in the foreground.
 
-    SIGTERM stops the controllee, resigns and ends with 0; SIGHUP reloads the configuration. With
+    SIGTERM stops the scheduler, resigns and ends with 0; SIGHUP reloads the configuration. With
     --reset-membership it starts nothing, unless systemd runs it.
     Exit code 78: the configuration, with every error on a line of its own.
     """
@@ -102,7 +102,7 @@ def become(module: str, *arguments: str) -> NoReturn:
 
 # --- hadelect had --reset-membership ---
 #
-# Law: this process does it once, while no HAD runs on the state directory. The daemon does not know
+# This process does it once, while no HAD runs on the state directory. The daemon does not know
 # the option: when it is started again after a crash, it keeps the list that it had.
 
 
@@ -129,8 +129,8 @@ def reset(source: ConfigSource, port: int | None) -> None:
     if before == now:
         print_line(f"{config.me.name}: the voters' list in force is {new} already")
     else:
-        said = f"the voters' list in force is now {new}, before {old}"
-        print_line(f"{config.me.name}: {said}")
+        text = f"the voters' list in force is now {new}, before {old}"
+        print_line(f"{config.me.name}: {text}")
 
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:

@@ -1,7 +1,7 @@
 """`hadelect history`: the changes that a member, or all members, recorded, with cause and reason.
 
-Law 1: a history is read from its file if possible (the daemon may be down), else asked for.
-Law 2: each member stamps its lines with its own wall clock; nothing here corrects them.
+A history is read from its file if possible, because the daemon may be down; else it is asked for.
+Each member stamps its lines with its own wall clock. Only --moves corrects for that.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from itertools import chain
 from typing import Any
 
 import click
@@ -22,18 +23,19 @@ from hadelect.cli.client import (
     entry_of,
     warn_of_hold,
 )
+from hadelect.cli.moves import Move, move_line, moves_in
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import Exit, Failure, counted, print_line
 from hadelect.cli.targets import pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
-from hadelect.core.effects import Emit
-from hadelect.core.text import change
-from hadelect.core.vocabulary import Role, Term
+from hadelect.core.text import position
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest
 from hadelect.runtime.telemetry.history import FILE, Excerpt, excerpt
 from hadelect.runtime.telemetry.history import entry_of as change_of
+from hadelect.runtime.telemetry.leaders import Answers, in_order
+from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
 FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # For one piece of a history.
@@ -49,6 +51,7 @@ Entry = dict[str, Any]
 @click.option("--until", type=Time(), default="", help="To then, not included.")
 @click.option("--member", metavar="MEMBER", default="", help="Of that one.  [default: of this]")
 @click.option("--pool", "whole", is_flag=True, help="Of all members, merged by time.")
+@click.option("--moves", is_flag=True, help="Of all members: one line for each new leader.")
 @click.option("--follow", is_flag=True, help="Stay, and show what comes; Ctrl-C ends it.")
 @format_option
 @config_options
@@ -58,6 +61,7 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     until: str,
     member: str,
     whole: bool,
+    moves: bool,
     follow: bool,
     form: str,
 ) -> None:
@@ -68,16 +72,24 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """
     if whole and member:
         raise click.UsageError("--pool is of all members; leave out --member")
+    if moves and (member or follow):
+        raise click.UsageError("--moves is of all members, and ends; leave out --member, --follow")
     pool = pool_to_ask(source)
 
     async def read() -> None:
         await warn_of_hold(pool.control_socket)
         names = [await entry_of(pool, member)] if member else []
-        if whole:
+        if whole or moves:
             names = [entry.name for entry in pool.members + pool.witnesses]
-            _warn(CLOCKS_NOTE)
         sources: list[HistorySource] = [RemoteHistory(pool, name) for name in names]
         sources = sources or [LocalHistory(pool)]
+        if moves:
+            for move in await _moves(sources, since):
+                if not until or move["time"] < until:
+                    click.echo(json.dumps(move) if form == "json" else printable(move_line(move)))
+            return
+        if whole:
+            _warn(CLOCKS_NOTE)
         async for entry in _entries(sources, since, follow=follow):
             if not until or entry["time"] < until:
                 click.echo(json.dumps(entry) if form == "json" else printable(line_of(entry)))
@@ -115,6 +127,24 @@ async def _entries(
             _warn(f"{source.name}: the last line is half-written: skipped")
 
 
+async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
+    """Only the milestones stay in memory. Raises Failure (3) if nothing can be read."""
+
+    async def milestones(source: HistorySource) -> list[Milestone]:
+        return [
+            one
+            async for entry in source.new_entries(since)
+            if (one := milestone_of(entry, Source(source.name, time.time(), source.ahead or 0.0)))
+        ]
+
+    found = await asyncio.gather(*map(milestones, sources))
+    answered = frozenset(source.name for source in sources if source.was_read)
+    if not answered:
+        raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
+    _warn_of(sources)
+    return moves_in(in_order(chain(*found)), Answers(time.time(), answered, {}))
+
+
 def _warn_of(sources: "Sequence[HistorySource]") -> None:
     for source in sources:
         for text in (*source.new_warnings(), *source.new_clock_warning()):
@@ -127,18 +157,17 @@ def _warn(text: str) -> None:
 
 def line_of(entry: Entry) -> str:
     """One change in the words of the log, with cause and operator, which the log does not have."""
-    was = Role(entry["was"]) if entry.get("was") else None
-    report = Emit(Role(entry["role"]), Term(entry["term"]), entry["because"], was=was)
+    where = position(entry["role"], entry.get("was"), entry["term"])
     cause, operator = entry.get("cause"), entry.get("operator")
     more = [f"cause {cause}"] if cause else []
     more += [f"by {operator}"] if operator else []
     notes = f" [{', '.join(more)}]" if more else ""
-    return f"{entry['time']}  {entry['member']}  {change(report)}{notes}"
+    return f"{entry['time']}  {entry['member']}  {where}: {entry['because']}{notes}"
 
 
 # --- Where a history is read: the file on this machine, or a member ---
 #
-# Law: a source that fails is tried again the next time and continues where it was. It reports a
+# A source that fails is tried again the next time and continues where it was. It reports a
 # trouble only when it has changed.
 
 

@@ -1,7 +1,7 @@
 """`hadelect leader`: the leader's name and nothing else, for scripts.
 
-Law: scripts call it often. While the member on this machine knows a leader, its HTTP port says so,
-     and neither gRPC nor asyncio is loaded.
+Scripts call it often. While the member on this machine knows a leader, its HTTP port says so,
+and neither gRPC nor asyncio is loaded.
 """
 
 import json
@@ -52,11 +52,11 @@ def leader_by_http(pool: PoolView) -> str:
     if pool.http_address is None:
         return ""
     try:
-        told = status_json(on_this_machine(pool.http_address), HTTP_SECONDS)
-        names = [member["member"] for member in told["members"]]
+        document = status_json(on_this_machine(pool.http_address), HTTP_SECONDS)
+        names = [member["member"] for member in document["members"]]
         ours = {entry.name for entry in pool.members + pool.witnesses}
-        is_ours = told["answered_by"] in ours and told["leader"] in names
-        return str(told["leader"]) if is_ours else ""
+        is_ours = document["answered_by"] in ours and document["leader"] in names
+        return str(document["leader"]) if is_ours else ""
     except (OSError, ValueError, KeyError, TypeError):  # Something else may answer there.
         return ""
 

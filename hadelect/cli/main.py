@@ -1,6 +1,6 @@
 """The command `hadelect`: finds the sub-command, and lets no traceback reach a user.
 
-Law: a sub-command is imported when it is used; `--help` and `--version` import none, and only
+A sub-command is imported when it is used; `--help` and `--version` import none, and only
 commands that talk to members load gRPC.
 """
 

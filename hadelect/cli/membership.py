@@ -1,9 +1,9 @@
 """`hadelect member`: see and change the members of the pool while it runs.
 
-Law 1: the whole new list is sent, with the number of the list that it changes. If somebody was
-       quicker, the leader refuses.
-Law 2: the pool goes by what it agreed on, not by files. So every change ends with the lines to
-       write, and where.
+1. The whole new list is sent, with the number of the list that it changes. If somebody was
+   quicker, the leader refuses.
+2. The pool goes by what it agreed on, not by files. So every change ends with the lines to
+   write, and where.
 """
 
 import asyncio
@@ -309,7 +309,9 @@ async def _change(
     # One that this user may not ask counts as there, unless the operator expects otherwise.
     running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
     alive = _reachable(status) + (running if request.force else names)
-    refusals = [_newcomer_refusal(name, said, status, request) for name, said in newcomers.items()]
+    refusals = [
+        _newcomer_refusal(name, hello, status, request) for name, hello in newcomers.items()
+    ]
     if refusal := next(filter(None, refusals), "") or _no_majority(status, new, alive):
         refused = CommandReply(ok=False, text=refusal, leader=status.leader)
         return refused, Result(dry_run=request.dry_run)

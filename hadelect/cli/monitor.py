@@ -1,9 +1,9 @@
 """`hadelect monitor`: reads all histories since its last run, and announces what failed, once.
 
-Law 1: like `check`, the first line and the exit code follow the convention of monitoring plug-ins:
-       0 ok, 1 warning, 2 critical, 3 unknown (also: nobody could be told).
-Law 2: a member that does not answer delays nothing; its history is read from the same place once it
-       answers.
+1. Like `check`, the first line and the exit code follow the convention of monitoring plug-ins:
+   0 ok, 1 warning, 2 critical, 3 unknown (also: nobody could be told).
+2. A member that does not answer delays nothing; its history is read from the same place once it
+   answers.
 """
 
 import asyncio
@@ -33,12 +33,9 @@ from hadelect.core.frozen import replace
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.failures import (
     CLOCKS_APART,
-    Event,
     Limits,
     Present,
-    Source,
     What,
-    event_of,
     find,
 )
 from hadelect.monitor.failures import Failure as Found
@@ -49,6 +46,7 @@ from hadelect.runtime.admin.health import RUNNING, hold_warning, state_warnings
 from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.telemetry.history import Excerpt, entry_of
+from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
 MOST_AT_ONCE = 100  # Failures in one announcement; the next run announces the others.
 MOST_JUDGED = 10_000  # Events, the newest: a second or so.
@@ -146,7 +144,7 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
     try:
         if news:
             announce(spec, _announcement(pool, news, look.present))
-            memory = replace(memory, known=remembering.told(memory.known, news))
+            memory = replace(memory, known=remembering.mark_announced(memory.known, news))
     except NotSent as error:
         problems.append(f"nobody was told, the next run tries again: {error}")
     listed = [entry.name for entry in pool.members + pool.witnesses]
@@ -174,7 +172,7 @@ class Reader(RemoteHistory):
             raise HistoryUnreadable("it is long: the next run reads on")
         return await super().piece(cursor, since)
 
-    def events(self, lines: list[str], now: float) -> Iterator[Event]:
+    def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
         """Lines that are much older than the last reading were read before: the file was
         restored.
         """
@@ -182,7 +180,7 @@ class Reader(RemoteHistory):
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
         source = Source(self.name, now, ahead, doubt if doubt >= NOTABLE_DOUBT else 0.0)
         for entry in map(entry_of, lines):
-            event = event_of(entry, source) if entry else None
+            event = milestone_of(entry, source) if entry else None
             if event is not None and event.at >= self.last.read_until - HOUR - doubt:
                 yield event
 
@@ -197,13 +195,13 @@ class Reader(RemoteHistory):
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Survey:
     memory: Memory  # With all that is known by now.
     present: Present
     notes: tuple[str, ...]
 
 
-async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Look:
+async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Survey:
     """Read what is new, and judge all that is known."""
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)
@@ -221,13 +219,13 @@ async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Look:
         known=_judged(events, present, spec, memory),
         looked_at=present.now,
     )
-    said = [text for one in readers for text in one.new_warnings() if text != one.trouble]
-    said += hold_warning(merge_answers(answers))  # On stderr, cron would mail it at every run.
-    return Look(memory, present, tuple(said))
+    lines = [text for one in readers for text in one.new_warnings() if text != one.trouble]
+    lines += hold_warning(merge_answers(answers))  # On stderr, cron would mail it at every run.
+    return Survey(memory, present, tuple(lines))
 
 
 def _judged(
-    events: Iterable[Event], present: Present, spec: MonitorSpec, memory: Memory
+    events: Iterable[Milestone], present: Present, spec: MonitorSpec, memory: Memory
 ) -> tuple[Known, ...]:
     silent = [one for one in memory.known if one.failure.what is What.NO_ANSWER]
     if not present.answered:  # Of everything else nothing is known now.
@@ -292,8 +290,8 @@ def _time(text: str, now: float) -> float:
 
 # --- Announcing: by mail, or by the administrator's own command ---
 #
-# Law: what members, operators and programs wrote stays text. In a mail it cannot add a header, and
-#      a command gets it by standard input and environment. Nothing passes a shell.
+# What members, operators and programs wrote stays text. In a mail it cannot add a header, and
+# a command gets it by standard input and environment. Nothing passes a shell.
 
 SEND_SECONDS = 60.0  # For the program to take the text.
 LONGEST_SUBJECT = 150
@@ -316,26 +314,28 @@ class Announcement:
         return "".join(f"{printable(line)}\n" for line in self.lines)
 
 
-def announce(spec: MonitorSpec, said: Announcement) -> None:
+def announce(spec: MonitorSpec, announcement: Announcement) -> None:
     """Raises NotSent."""
     if spec.command:
         environment = {
-            "HADELECT_MONITOR_POOL": printable(said.pool),
-            "HADELECT_MONITOR_STATUS": said.status,
-            "HADELECT_MONITOR_SUBJECT": printable(said.subject),
+            "HADELECT_MONITOR_POOL": printable(announcement.pool),
+            "HADELECT_MONITOR_STATUS": announcement.status,
+            "HADELECT_MONITOR_SUBJECT": printable(announcement.subject),
         }
-        _send("HAD_MONITOR_COMMAND", spec.command, said.text.encode(), environment)
+        _send("HAD_MONITOR_COMMAND", spec.command, announcement.text.encode(), environment)
     else:
-        _send("HAD_MONITOR_SENDMAIL", (str(spec.sendmail), "-i", "-t"), mail(spec, said), {})
+        _send(
+            "HAD_MONITOR_SENDMAIL", (str(spec.sendmail), "-i", "-t"), mail(spec, announcement), {}
+        )
 
 
-def mail(spec: MonitorSpec, said: Announcement) -> bytes:
+def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     """Raises NotSent if HAD_MONITOR_MAIL_TO has no address."""
     # Longer lines would be encoded: one line is a failure, which programs can read, too.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
-    pool = "" if said.pool == "hadelect" else f" {said.pool}"
+    pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
     # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
-    subject = printable(f"[hadelect{pool}] {said.subject}").replace("=?", "= ?")
+    subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
     message["Subject"] = shortened(subject, LONGEST_SUBJECT)
     try:
         message["To"] = spec.mail_to
@@ -344,7 +344,7 @@ def mail(spec: MonitorSpec, said: Announcement) -> bytes:
     if not message["To"].addresses:
         raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: that names nobody")
     message["Auto-Submitted"] = "auto-generated"  # No holiday reply comes back.
-    message.set_content(said.text)
+    message.set_content(announcement.text)
     return message.as_bytes()
 
 
@@ -384,7 +384,7 @@ def _send(
 # --- In words ---
 
 
-def _report(since: float, shown: Iterable[Known], look: Look, problems: Iterable[str]) -> Report:
+def _report(since: float, shown: Iterable[Known], look: Survey, problems: Iterable[str]) -> Report:
     ordered, present = _worst_first(shown), look.present
     worst = _word(ordered[0]) if ordered else ""
     status = worst if worst in {"critical", "warning"} else "warning" if present.missing else "ok"

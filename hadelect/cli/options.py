@@ -1,6 +1,6 @@
 """How a command line is read: shared options, types of arguments, groups of commands.
 
-Law: nothing here reads the configuration (targets.py does): `hadelect had` only passes its options
+Nothing here reads the configuration (targets.py does): `hadelect had` only passes its options
 on, and does not wait for the parser.
 """
 

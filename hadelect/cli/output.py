@@ -1,8 +1,8 @@
 """How a command answers: an exit code, lines of text, and failures that name their remedy.
 
-Law 1: members, files and daemons may send any text. None of it may move the cursor of a terminal or
-       turn a line around. JSON is escaped by itself, so it goes through click.echo.
-Law 2: nothing here loads the configuration's parser at import: `hadelect had` does not wait for it.
+1. Members, files and daemons may send any text. None of it may move the cursor of a terminal or
+   turn a line around. JSON is escaped by itself, so it goes through click.echo.
+2. Nothing here loads the configuration's parser at import: `hadelect had` does not wait for it.
 """
 
 import json
@@ -105,6 +105,6 @@ def close_stdout() -> None:
 
 
 def _printable(text: str) -> str:
-    from hadelect.config.errors import printable  # noqa: PLC0415 - Law 2.
+    from hadelect.config.errors import printable  # noqa: PLC0415 - It is slow to import.
 
     return printable(text)

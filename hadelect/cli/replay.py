@@ -1,8 +1,8 @@
 """`hadelect replay FILE…`: pass what a flight recorder kept through the real core again.
 
-Law 1: the core of this installation decides. The first decision that differs from the recorded one
-       is shown and ends the replay with 1.
-Law 2: a decision of another release may differ: from there on, the recorded decisions are shown.
+1. The core of this installation decides. The first decision that differs from the recorded one
+   is shown and ends the replay with 1.
+2. A decision of another release may differ: from there on, the recorded decisions are shown.
 """
 
 import json
@@ -201,7 +201,7 @@ def _event_text(played: Played) -> Iterator[str]:
         case Step():
             yield f"> {happening(played.line.event)}"
         case Beginning():
-            yield "> a life begins"
+            yield "> the daemon starts"
         case Snapshot():
             yield "> goes on"
         case NewRules():

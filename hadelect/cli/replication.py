@@ -1,6 +1,6 @@
 """`hadelect state`: the replicated state of this machine's member, and decisions about it.
 
-Law: everything goes through the replication daemon's Unix socket, where owner and group decide who
+Everything goes through the replication daemon's Unix socket, where owner and group decide who
 may use it.
 """
 
@@ -59,7 +59,7 @@ def state() -> None:
 def list_(source: ConfigSource, watch: bool, form: str) -> None:
     """Show the versions kept here, who has which, and the saved copies.
 
-    Exit code: 0, or 1 if no controllee could start on this copy, or 3 if no daemon runs here.
+    Exit code: 0, or 1 if no scheduler could start on this copy, or 3 if no daemon runs here.
     """
     if watch:
         try:

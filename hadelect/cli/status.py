@@ -37,12 +37,25 @@ from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.text import Topic, survives
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.runtime.admin.health import UNREACHABLE, Health, Verdict, is_held_back, judge_pool
+from hadelect.runtime.admin.health import (
+    RUNNING,
+    UNREACHABLE,
+    Health,
+    Verdict,
+    is_held_back,
+    judge_pool,
+    leaders,
+    other_warnings,
+)
 from hadelect.runtime.admin.status import explain_dict, stamp_of, status_dict
+from hadelect.runtime.clock import seconds_of
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # Of the age on the screen, per second.
+# Beside a leader these reasons hold a standby back, and are no trouble.
+_OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic.PEER_HEARS_LEADER)}
 
 
 @click.command()
@@ -50,10 +63,10 @@ REFRESHES = 2  # Of the age on the screen, per second.
 @format_option
 @config_options
 def status(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the pool: who leads, who could, and which promise holds.
+    """Show the pool: who leads, who could, and what is wrong.
 
     Asks the member on this machine; if none answers, all of HAD_LIST at once. Exit code: 0 one
-    leader with a running controllee, 1 degraded (it says how), 2 no leader or more than one,
+    leader with a running scheduler, 1 degraded (it says how), 2 no leader or more than one,
     3 nobody answered.
     """
     pool = pool_to_ask(source)
@@ -72,7 +85,7 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
 
 # --- hadelect status --watch ---
 #
-# Law: the screen always says how old the table is; after `STALE_SECONDS` it is marked as stale.
+# The screen always says how old the table is; after `STALE_SECONDS` it is marked as stale.
 
 
 def watch_pool(pool: PoolView, form: str) -> None:
@@ -140,7 +153,7 @@ def picture(newest: Answers | None, silent_since: float | None, now: float) -> R
 
 # --- hadelect explain ---
 #
-# Law: a member explains itself; others are asked only if it does not answer.
+# A member explains itself; others are asked only if it does not answer.
 
 
 @click.command()
@@ -150,8 +163,8 @@ def picture(newest: Answers | None, silent_since: float | None, now: float) -> R
 def explain(source: ConfigSource, member: str, form: str) -> None:
     """Say why MEMBER is or is not leader, what holds a failover back, what would have to happen.
 
-    Without MEMBER: the member on this machine. The first line says what it does; lines with a ! are
-    what holds back. Exit code: 0 explained, 3 nobody answered.
+    Without MEMBER: the member on this machine. The first line says what it does; a ! marks
+    what is in the way. Exit code: 0 explained, 3 nobody answered.
     """
     reply = asyncio.run(_explain(pool_to_ask(source), member))
     if form == "json":
@@ -211,14 +224,15 @@ def _explanation(reply: ExplainReply) -> RenderableType:
         if number == 0:
             lines.append(Text(line.text, style=colour))
         else:
-            mark, style = ("!", "yellow") if line.holds_back else ("-", "")
+            is_odd = line.holds_back and not (reply.leader and line.topic in _OF_EVERY_STANDBY)
+            mark, style = ("!", "yellow") if is_odd else ("-", "")
             lines.append(Text(f"  {mark} {line.text}", style=style))
     return Group(*lines)
 
 
 # --- The table, and what all tables use: the console and safe text ---
 #
-# Law: everything shown is in the view; nothing here asks, waits or decides. To fit 80 columns, what
+# Everything shown is in the view; nothing here asks, waits or decides. To fit 80 columns, what
 # all rows share is noted once below the table: the version, and if need be the domain of the names.
 
 _NUMBERS = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "GID")  # To the right.
@@ -262,15 +276,16 @@ def console() -> Console:
 
 def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> RenderableType:
     """`local`: the view is that of the member on this machine."""
-    parts: list[RenderableType] = [_headline(view, health)]
-    parts += [Text(line, style=_COLOURS[health.code]) for line in health.fault_lines()]
-    parts.append(Members(view, view.answered_by if local else ""))
+    colour = _COLOURS[health.code]
+    parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
+    parts += [Text(), Members(view, view.answered_by if local else "")]
     if proved := _proved(view):
         parts.append(Text(proved))
     if view.service_address:
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
-    parts += [Text(f"warning: {text}", style="yellow") for text in view.warnings]
-    return Group(*parts)
+    problems = [Text(line, style=colour) for line in health.fault_lines()]
+    problems += [Text(f"warning: {text}", style="yellow") for text in other_warnings(view)]
+    return Group(*parts, Text(), *problems) if problems else Group(*parts)
 
 
 def _proved(view: StatusReply) -> str:
@@ -285,10 +300,18 @@ def _proved(view: StatusReply) -> str:
     return when and f"passed `hadelect drill`: {when}"
 
 
-def _headline(view: StatusReply, health: Health) -> RenderableType:
-    line = Text(health.line, style=_COLOURS[health.code])
-    promise = Text(f". Promise: {view.promise}", style="default not bold")
-    return Text().join([line, promise]) if view.promise else line
+def _headlines(view: StatusReply, health: Health) -> list[str]:
+    """Pool and leader; then since when its scheduler runs, and what the pool would survive."""
+    found = leaders(view)
+    if len(found) != 1 or not view.answered_by:
+        return [f"pool {view.pool}: {health.line}"]
+    leader, scheduler = found[0], found[0].controllee
+    facts = [f"{scheduler.name or 'the scheduler'} {scheduler.state or 'not known'}"]
+    if scheduler.state == RUNNING and (since := seconds_of(scheduler.since)):
+        facts[0] += f" since {stamp_of(int(since))}"
+    if view.HasField("failures_left"):
+        facts.append(f"the pool {survives(view.failures_left)}")
+    return [f"pool {view.pool}: {leader.member} leads in term {leader.term}", "; ".join(facts)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,9 +385,11 @@ def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[s
         else "witness"
         if row.witness
         else "-",
-        "ROLE": Text(row.role + (" (mute)" if row.mute else ""), _ROLE_COLOURS.get(row.role, "")),
+        "ROLE": Text(
+            row.role + (" (no vote)" if row.mute else ""), _ROLE_COLOURS.get(row.role, "")
+        ),
         "TERM": str(row.term or "-"),
-        "CONTROLLEE": _controllee(row),
+        "SCHEDULER": _controllee(row),
         "STATE": _state(row),
         "FIT": "-" if is_held_back(view, row) else _fit(row),
         "DRAINED": drained if known else "-",
@@ -377,6 +402,8 @@ def _controllee(row: MemberStatus) -> Text:
     if row.witness or not row.HasField("controllee") or not row.reachable:
         return Text("-")
     state = row.controllee.state or "-"
+    if state == "stopped" and row.role != "LEADER":  # As it should be.
+        return Text("-")
     colour = {"running": "green", "stop_failed": "bold red"}.get(state, "")
     text = f"{state} {row.controllee.pid}" if row.controllee.pid else state
     if row.controllee.restarts:

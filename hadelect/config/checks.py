@@ -1,6 +1,6 @@
 """Checks that need more than one value: relations, safety, and what the machine must have.
 
-Law: every check only adds findings. All checks run, so that all errors are reported at once.
+Every check only adds findings. All checks run, so that all errors are reported at once.
 """
 
 import os
@@ -27,7 +27,6 @@ FOREGROUND = {
     "pbs_sched": "-D",
     "maui": "-d",
 }
-TWO_VOTERS = "with two voters majority survives no failure"
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -73,7 +72,8 @@ def voters(settings: Settings, config: Config) -> None:
             "HAD_LIST", f"must be at most {MOST_VOTERS} members and witnesses", "list fewer"
         )
     if config.arbitration == "majority" and len(config.members) > 1 and survives(config) == 0:
-        settings.warn("HAD_ARBITRATION", TWO_VOTERS, "add a third member, or a HAD_WITNESS_LIST")
+        text = "with two voters majority survives no failure"
+        settings.warn("HAD_ARBITRATION", text, "add a third member, or a HAD_WITNESS_LIST")
     if config.arbitration == "none" and config.witnesses:
         settings.warn(
             "HAD_WITNESS_LIST",
@@ -171,7 +171,7 @@ def security(settings: Settings, config: Config) -> None:
             "HAD_ALLOW_INSECURE",
             "HTCondor's ALLOW_* and HOSTALLOW_* are not looked at: without TLS, whoever reaches"
             " the port counts as the member that it names",
-            "set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA, or let a firewall keep strangers away",
+            "set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA, or let a firewall keep others away",
         )
     elif not settings.boolean("HAD_ALLOW_INSECURE"):
         settings.error(
@@ -209,7 +209,7 @@ def controllee(settings: Settings, config: Config) -> None:
         return
     program = settings.text(name)
     if not program:
-        settings.error(name, "required: the path of the controllee's program", f"{name} = /PATH")
+        settings.error(name, "required: the path of the scheduler's program", f"{name} = /PATH")
     elif not program.startswith("/"):
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
@@ -231,7 +231,7 @@ def _fence(settings: Settings, config: Config) -> None:
     if config.arbitration != "none" and not sure:
         settings.error(
             "HAD_FENCE_TREE",
-            f"a subreaper cannot be sure of the whole tree, which mode {config.arbitration} needs",
+            f"a subreaper cannot be sure of all processes, which mode {config.arbitration} needs",
             "remove it for the best fence that works here, or set HAD_ALLOW_UNFENCED = true",
         )
 
@@ -323,8 +323,8 @@ def comments(settings: Settings) -> None:
         else:
             found = row.kind in {Kind.TEXT, Kind.ENVIRONMENT} and values.has_comment(text)
         if found:
-            said = "# and what follows are part of the value"
-            settings.warn(name, said, values.COMMENT_REMEDY)
+            message = "# and what follows are part of the value"
+            settings.warn(name, message, values.COMMENT_REMEDY)
 
 
 def not_yet(settings: Settings) -> None:
@@ -332,8 +332,8 @@ def not_yet(settings: Settings) -> None:
     shared = settings.macros.find("HAD_USE_SHARED_PORT")
     refused = "HAD_LIST" in settings.refused  # Then the error says it.
     if shared is not None and shared.text.lower() in TRUE and not refused:
-        said = "HAD_USE_SHARED_PORT has no effect: each HAD has a port of its own"
-        settings.warnings.append(str(Finding(shared.place, said, "remove it")))
+        text = "HAD_USE_SHARED_PORT has no effect: each HAD has a port of its own"
+        settings.warnings.append(str(Finding(shared.place, text, "remove it")))
 
 
 def master(settings: Settings) -> None:
@@ -353,9 +353,9 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
     except Refused:
         return
     if named := [name for name in listed if name in ours]:
-        said = f"{variable}: condor_master starts {' and '.join(named)} beside hadelect"
+        text = f"{variable}: condor_master starts {' and '.join(named)} beside hadelect"
         remedy = "take that out on all central managers, and run condor_reconfig there"
-        settings.warnings.append(str(Finding(found.place, said, remedy)))
+        settings.warnings.append(str(Finding(found.place, text, remedy)))
 
 
 def encoding(settings: Settings) -> None:
@@ -367,23 +367,23 @@ def encoding(settings: Settings) -> None:
         # Other bytes have become text such as \xfc.
         foreign = found.place.source in settings.language.not_utf8
         if foreign and re.search(r"\\x[89a-f][0-9a-f]", found.text):
-            said = "the file is not UTF-8, so this value is not what was written"
-            settings.warn(name, said, "save the file as UTF-8")
+            text = "the file is not UTF-8, so this value is not what was written"
+            settings.warn(name, text, "save the file as UTF-8")
         elif row.private and re.search(r"[^\S \t\n]", found.text):
-            said = "has a blank that separates no words, such as a web page's"
-            settings.warn(name, said, "type the blanks again")
+            text = "has a space that separates no words, such as a web page's"
+            settings.warn(name, text, "type the blanks again")
 
 
 def lock(settings: Settings, config: Config) -> None:
     named = settings.is_set("HAD_LOCK_FILE")
     if config.arbitration != "lock":
         if named:
-            said = f"has no effect in mode {config.arbitration}"
-            settings.warn("HAD_LOCK_FILE", said, "set HAD_ARBITRATION = lock, or remove it")
+            text = f"has no effect in mode {config.arbitration}"
+            settings.warn("HAD_LOCK_FILE", text, "set HAD_ARBITRATION = lock, or remove it")
         return
     if config.lock_file is None:
         remedy = "name a file on the file system that all members share"
         settings.error("HAD_LOCK_FILE", "required in mode lock", remedy)
     if config.witnesses:
-        said = "in mode lock a witness decides nothing"
-        settings.warn("HAD_WITNESS_LIST", said, "remove it")
+        text = "in mode lock a witness decides nothing"
+        settings.warn("HAD_WITNESS_LIST", text, "remove it")

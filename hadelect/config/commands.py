@@ -1,6 +1,6 @@
 """The administrator's commands (probe, hooks, fence command), and their checks.
 
-Law: a command that cannot be run is an error at the start, not at the failover.
+A command that cannot be run is an error at the start, not at the failover.
 """
 
 import os
@@ -74,7 +74,7 @@ def check_commands(settings: Settings, config: Config) -> None:
     if settings.is_set(FENCE) and config.arbitration != "none":
         settings.warn(
             FENCE,
-            f"is not used in mode {config.arbitration}, where the lease ends the old controllee",
+            f"is not used in mode {config.arbitration}, where the lease ends the old scheduler",
             "remove it, or move what it does into HAD_PRE_START, which may veto",
         )
     hooks = dict(config.errands)
@@ -118,10 +118,10 @@ def _probe(settings: Settings, config: Config) -> None:
 
 # --- external ---
 #
-# A controllee that another manager runs, such as systemd: its variables and their checks.
+# A scheduler that another manager runs, such as systemd: its variables and their checks.
 #
-# Law: if systemd does not answer, nothing is refused because of that. If it answers, its answer
-#      counts.
+# If systemd does not answer, nothing is refused because of that. If it answers, its answer
+# counts.
 
 # The required commands, and their defaults for a systemd unit.
 EXTERNAL_COMMANDS = {
@@ -149,7 +149,7 @@ def command(settings: Settings, suffix: str) -> tuple[str, ...]:
 
 
 def external_of(settings: Settings) -> ExternalSpec | None:
-    """None = hadelect itself runs the controllee."""
+    """None = hadelect itself runs the scheduler."""
     name = settings.controllee
     if not is_external(settings):
         return None
@@ -179,7 +179,7 @@ def check_external(settings: Settings, config: Config) -> None:
     if missing:
         settings.error(
             missing[0],
-            "required for a controllee that another manager runs",
+            "required for a scheduler that another manager runs",
             f"set {', '.join(missing)}; or {name}_UNIT alone, if it is a systemd unit",
         )
     for suffix in EXTERNAL_COMMANDS:
@@ -208,7 +208,7 @@ def _program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
 
 
 def _can_be_killed(settings: Settings, config: Config) -> None:
-    """Check that something can surely kill the controllee in time."""
+    """Check that something can surely kill the scheduler in time."""
     name, external = settings.controllee, config.controllee.external
     assert external is not None
     if not (external.kill or external.cgroup):
@@ -252,7 +252,7 @@ def _unit(settings: Settings, config: Config) -> None:
 
 
 def sure_way(name: str, external: ExternalSpec) -> str:
-    """Describe how the controllee is surely killed, and what only the other manager can ensure."""
+    """Describe how the scheduler is surely killed, and what only the other manager can ensure."""
     if external.cgroup:
         how = f"by its cgroup {external.cgroup}"
     elif external.kill:
@@ -276,10 +276,13 @@ def cgroup_of(unit: str) -> str:
     return f"{_mount() or '/sys/fs/cgroup'}{path_below(unit, _unit_properties(unit))}"
 
 
-def path_below(unit: str, told: dict[str, str]) -> str:
-    """The path of the unit's cgroup below the mount point. `told`: systemd's answer."""
+def path_below(unit: str, variables: dict[str, str]) -> str:
+    """The path of the unit's cgroup below the mount point. `variables`: systemd's answer."""
     unit = unit if "." in unit else f"{unit}.service"
-    return told.get("ControlGroup") or f"{_below(told.get('Slice') or 'system.slice')}/{unit}"
+    return (
+        variables.get("ControlGroup")
+        or f"{_below(variables.get('Slice') or 'system.slice')}/{unit}"
+    )
 
 
 def _below(slice_name: str) -> str:

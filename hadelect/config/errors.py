@@ -1,6 +1,6 @@
 """Errors and warnings about a configuration, written so that an administrator can correct it.
 
-Law: a finding is one line: the place, what is written there, what is allowed, and the remedy.
+A finding is one line: the place, what is written there, what is allowed, and the remedy.
 """
 
 from collections.abc import Iterable
@@ -20,21 +20,26 @@ class Place:
         return f"{self.source}:{self.line}" if self.line else self.source
 
 
-class Line(str):
+class PublicLine(str):
     """A line that everybody may read, in logs and status. `in_full` also shows private values."""
 
-    __slots__ = ("in_full",)
+    __slots__ = ("in_full", "variable")
     in_full: str
+    variable: str  # The one that the line is about, or empty.
 
     def __new__(cls, public: str, in_full: str) -> Self:
         line = super().__new__(cls, public)
-        line.in_full = in_full
+        line.in_full, line.variable = in_full, ""
         return line
+
+
+def is_about(line: str, variable: str) -> bool:
+    return isinstance(line, PublicLine) and line.variable == variable
 
 
 def in_full(line: str) -> str:
     """Only for the operator who checks a configuration on this machine."""
-    return line.in_full if isinstance(line, Line) else line
+    return line.in_full if isinstance(line, PublicLine) else line
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +54,8 @@ class Finding:
         return self._line(self.public or self.text)
 
     @property
-    def line(self) -> Line:
-        return Line(str(self), self._line(self.text))
+    def line(self) -> PublicLine:
+        return PublicLine(str(self), self._line(self.text))
 
     def _line(self, text: str) -> str:
         line = f"{self.place}: {text}" + (f"; {self.remedy}" if self.remedy else "")

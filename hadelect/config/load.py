@@ -1,7 +1,7 @@
 """Builds the frozen, checked Config: reads and parses files, finds this member's entry, checks.
 
-Law: a peer whose name cannot be resolved is a peer that is down, not an error. Names are resolved
-     here only to find this member's own entry.
+A peer whose name cannot be resolved is a peer that is down, not an error. Names are resolved
+here only to find this member's own entry.
 """
 
 import hashlib
@@ -66,11 +66,11 @@ def load_again(
     listed = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
     if not listed or running in listed:
         return _checked(settings, _own_entry(settings, port, member, host))
-    said = (
+    text = (
         f"this member, {running.name}, is not in it any more; it goes on, but would not start again"
     )
     remedy = f"add it, or take it out of the pool: `hadelect member remove {running.name}`"
-    settings.warn("HAD_LIST", said, remedy)
+    settings.warn("HAD_LIST", text, remedy)
     return _checked(settings, running)
 
 
@@ -105,11 +105,11 @@ def load_replication(
     if found is None:
         name = "HAD_WITNESS_LIST" if config.witness else "HAD_USE_REPLICATION"
         remedy = "" if config.witness else "set it to true, or "
-        said = f"nothing is replicated to {config.me.name}"
-        settings.error(name, said, f"{remedy}do not start this daemon")
+        copy = f"nothing is replicated to {config.me.name}"
+        settings.error(name, copy, f"{remedy}do not start this daemon")
     elif port is not None and port != found.me.port:
-        said = f"{found.me.name} has another port than -p {port}"
-        settings.error(replication.LIST, said, "make the two agree")
+        copy = f"{found.me.name} has another port than -p {port}"
+        settings.error(replication.LIST, copy, "make the two agree")
     if settings.errors:
         raise _refusal(settings)
     return config
@@ -133,7 +133,7 @@ def load_pool(
 ) -> PoolView:
     """The addresses of the members and how to connect, for a client that only asks them.
 
-    This works on a machine that is no member, and where the controllee is not installed. Raises
+    This works on a machine that is no member, and where the scheduler is not installed. Raises
     ConfigError.
     """
     settings = _settings(path, sets, environ, own_entry.this_host())
@@ -212,7 +212,7 @@ def _silence(settings: Settings) -> float:
 
 
 def _start_takes(settings: Settings) -> float:
-    """Seconds that the administrator's own commands may add to a start of the controllee."""
+    """Seconds that the administrator's own commands may add to a start of the scheduler."""
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
     return hook + (grace if commands.is_external(settings) else 0.0)

@@ -39,7 +39,7 @@ class ServiceAddress:
 
 @dataclass(frozen=True, slots=True)
 class ExternalSpec:
-    """The commands with which another manager runs the controllee."""
+    """The commands with which another manager runs the scheduler."""
 
     start: tuple[str, ...]
     stop: tuple[str, ...]
@@ -53,10 +53,10 @@ class ExternalSpec:
 
 @dataclass(frozen=True, slots=True)
 class ControlleeSpec:
-    """Everything that the supervisor needs to run the controllee."""
+    """Everything that the supervisor needs to run the scheduler."""
 
     name: str  # HAD_CONTROLLEE, e.g. NEGOTIATOR.
-    argv: tuple[str, ...]  # Empty on a witness, and if another manager runs the controllee.
+    argv: tuple[str, ...]  # Empty on a witness, and if another manager runs the scheduler.
     environment: tuple[tuple[str, str], ...] = ()
     user: str = ""
     stop_signal: int = 15
@@ -181,7 +181,7 @@ class Config:
 
     @property
     def state_lock(self) -> Path:
-        """Held as a shared lock while a controllee may use the replicated state (state_lock.py)."""
+        """Held as a shared lock while a scheduler may use the replicated state (state_lock.py)."""
         return self.state_dir / "state.lock"
 
     @property
@@ -236,7 +236,7 @@ def survives(config: Config) -> int:
 
 
 def failover_bound(config: Config) -> float:
-    """Seconds from a silent leader's last message to the next controllee, at worst, on idle hosts.
+    """Seconds from a silent leader's last message to the next scheduler, at worst, on idle hosts.
 
     This is the lease, plus 1 % for the voters (at least 20 ms), plus one election round. In mode
     lock, the others look at the lock only three times in a lease. After a crash with a death notice

@@ -1,9 +1,9 @@
 """Finds this member's own entry in the lists.
 
-Law 1: only names that may be this member's own entry are resolved, and only for a short time: a
-       resolver that hangs delays the start by RESOLVE_SECONDS at most.
-Law 2: if two entries could be this member, that is an error and not a guess (HTCondor takes the
-       last one).
+1. Only names that may be this member's own entry are resolved, and only for a short time: a
+   resolver that hangs delays the start by RESOLVE_SECONDS at most.
+2. If two entries could be this member, that is an error and not a guess (HTCondor takes the
+   last one).
 """
 
 import ipaddress

@@ -19,10 +19,10 @@ from hadelect.core.frozen import dataclass
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
 #
-# Law 1: a definition is stored as written and expanded when its value is needed (HTCondor's lazy
-#        macros). Only a reference to itself is replaced at once.
-# Law 2: names are case-insensitive; `HAD.NAME` is looked up before `NAME`.
-# Law 3: expansion always ends: loops and excessive growth are errors.
+# 1. A definition is stored as written and expanded when its value is needed (HTCondor's lazy
+#    macros). Only a reference to itself is replaced at once.
+# 2. Names are case-insensitive; `HAD.NAME` is looked up before `NAME`.
+# 3. Expansion always ends: loops and excessive growth are errors.
 #
 # Source: HTCondor manual, "Introduction to Configuration". Function macros are not supported,
 # except `$ENV()`. If a value that is used contains one, that is an error.
@@ -213,11 +213,11 @@ def _closing(text: str, start: int) -> int:
 #                                  `!` negates
 #     error : TEXT, warning : TEXT
 #
-# Law 1: a line that is not understood becomes a finding with file, line and remedy. Reading goes
-#        on, so that all findings are reported at once. Text in a branch that is not taken is not
-#        checked.
-# Law 2: a file that defines LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE is HTCondor's main file. What
-#        they name is read after its last line.
+# 1. A line that is not understood becomes a finding with file, line and remedy. Reading goes
+#    on, so that all findings are reported at once. Text in a branch that is not taken is not
+#    checked.
+# 2. A file that defines LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE is HTCondor's main file. What
+#    they name is read after its last line.
 #
 # Source: HTCondor manual, "Introduction to Configuration". Commands are never run.
 
@@ -341,12 +341,12 @@ class Language:
                 elif _is_read(stack):
                     self.macros.define(match[1], match[2], place)
             except Refused as refused:
-                said = f"{_short(line)}: {refused.allowed}"
+                message = f"{_short(line)}: {refused.allowed}"
                 public = f"{_public(line)}{refused.allowed}"
-                self.errors.append(Finding(place, said, refused.remedy, public))
+                self.errors.append(Finding(place, message, refused.remedy, public))
                 if len(self.errors) > before + MOST_ERRORS:
-                    said = f"more than {MOST_ERRORS} lines are not understood"
-                    self.errors.append(Finding(place, said, "is this a configuration file?"))
+                    message = f"more than {MOST_ERRORS} lines are not understood"
+                    self.errors.append(Finding(place, message, "is this a configuration file?"))
                     return
         self.errors += [Finding(block.place, "if without endif", "add endif") for block in stack]
 
@@ -369,8 +369,8 @@ class Language:
         elif match := _USE.fullmatch(line):
             self._use(match[1].strip(), match[2].strip(), place)
         elif match := _MESSAGE.fullmatch(line):
-            said = Finding(place, f"{match[1].lower()}: {self.macros.expand(match[2])}")
-            (self.errors if match[1].lower() == "error" else self.warnings).append(said)
+            finding = Finding(place, f"{match[1].lower()}: {self.macros.expand(match[2])}")
+            (self.errors if match[1].lower() == "error" else self.warnings).append(finding)
         elif _NO_INCLUDE.fullmatch(line) or self._is_wrong_include(line, place):
             raise Refused("reads no file", "write include : FILE")
         elif not self._definition(line, place) and not line.startswith("["):
@@ -423,8 +423,8 @@ class Language:
                 self.macros.define(name, text, place)
         is_trust = any(name.startswith("ALLOW_") for name in known)
         if not is_trust and place.source not in self.htcondors:
-            said = f"{_short(f'use {category} : {templates}')}: sets nothing that hadelect reads"
-            self.warnings.append(Finding(place, said, "remove it from this file"))
+            message = f"{_short(f'use {category} : {templates}')}: sets nothing that hadelect reads"
+            self.warnings.append(Finding(place, message, "remove it from this file"))
 
     # --- other files ----------------------------------------------------------------------------
 
@@ -462,8 +462,8 @@ class Language:
         remedy = "write the command's output to a file and include that"
         if not self._follows:
             raise Refused("commands are not run", remedy)
-        said = "commands are not run"
-        self.warnings.append(Finding(place, f"{_short(line)}: {said}", remedy, f"include: {said}"))
+        text = "commands are not run"
+        self.warnings.append(Finding(place, f"{_short(line)}: {text}", remedy, f"include: {text}"))
 
     def _local_names(self) -> tuple[str, str]:
         return self._value("LOCAL_CONFIG_DIR"), self._value("LOCAL_CONFIG_FILE")
@@ -494,12 +494,12 @@ class Language:
             text = self.macros.expand(found.text) if found else ""
         except Refused as refused:
             assert found is not None
-            said = f"{name} = {found.text}: {refused.allowed}"
-            self._warn_once(Finding(found.place, said, refused.remedy))
+            message = f"{name} = {found.text}: {refused.allowed}"
+            self._warn_once(Finding(found.place, message, refused.remedy))
             return []
         if found and "|" in text:
-            said, remedy = "commands are not run", "include a file with the command's output"
-            self._warn_once(Finding(found.place, f"{name} = {text}: {said}", remedy, said))
+            message, remedy = "commands are not run", "include a file with the command's output"
+            self._warn_once(Finding(found.place, f"{name} = {text}: {message}", remedy, message))
             return []
         return [item for item in re.split(r"[\s,]+", text) if item]
 
@@ -735,8 +735,8 @@ def read(
         if file.suffix == ".conf":
             _read(language, file)
         elif file.suffix.lower() in {"", ".conf", ".config", ".txt"} and _seems_ours(file):
-            said = "is not read: its name does not end with .conf"
-            language.warnings.append(Finding(Place(str(file)), said, "rename or remove it"))
+            text = "is not read: its name does not end with .conf"
+            language.warnings.append(Finding(Place(str(file)), text, "rename or remove it"))
     _environment(language, environ)
     _sets(language, sets)
     return language

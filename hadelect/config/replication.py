@@ -1,7 +1,7 @@
 """The configuration of replication, and its checks.
 
-Law: REPLICATION_LIST has the order of HAD_LIST: the n-th entry is the replication daemon of the
-     n-th member. Members are named by their HAD_LIST entry, here too.
+REPLICATION_LIST has the order of HAD_LIST: the n-th entry is the replication daemon of the
+n-th member. Members are named by their HAD_LIST entry, here too.
 """
 
 import os
@@ -157,8 +157,8 @@ def _key(settings: Settings, path: Path | None) -> None:
 
 # --- STATE_FILE: the paths must be exchangeable in one step, and apart from our own files ---
 #
-# Law: what can never work is an error. What an administrator can still create in time (a missing
-#      directory) is a warning, because it must not prevent the start of a leader.
+# What can never work is an error. What an administrator can still create in time (a missing
+# directory) is a warning, because it must not prevent the start of a leader.
 
 STATE = "STATE_FILE"
 MOST_ROOTS = 256

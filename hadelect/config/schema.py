@@ -2,7 +2,7 @@
 
 Parsing, checks, reload, digest and the manual use these rows.
 
-`<X>` in a name stands for the name of the controllee (HAD_CONTROLLEE). A default may refer to other
+`<X>` in a name stands for the name of the scheduler (HAD_CONTROLLEE). A default may refer to other
 names; "" means none. Units: seconds, bytes.
 """
 
@@ -90,7 +90,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_ARGS", ARGUMENTS, "", "-p PORT: the port of this member, which with its own addresses finds its entry"),
     Variable("HAD_MEMBER", TEXT, "", "the entry of HAD_LIST or HAD_WITNESS_LIST that this member is; decides outright"),
     Variable("HAD_POOL", TEXT, "hadelect", "name of the pool; members of another are refused", change=NEVER, equal=True),
-    Variable("HAD_ARBITRATION", WORD, "none", "what gives the right to lead: a grant from all that are reached (none), votes of a majority, or a lock on a shared file system", words=("none", "majority", "lock"), change=NEVER, equal=True),
+    Variable("HAD_ARBITRATION", WORD, "none", "what gives the right to lead: the consent of all that are reached (none), votes of a majority, or a lock on a shared file system", words=("none", "majority", "lock"), change=NEVER, equal=True),
     Variable("HAD_LOCK_FILE", PATH, "", "in mode lock: a file on the file system that all members share; the lock lies in the directory of this name with .d at its end. Default: $(HAD_CONTROLLEE).lock in HTCondor's HA_LOCK_URL"),
     Variable("HAD_USE_PRIMARY", BOOLEAN, "false", "the first entry leads whenever it is alive and fit", change=LIVE, equal=True),
     Variable("HAD_PREEMPT_DELAY", SECONDS, "0", "how long a returned primary waits before it asks for the handover", 0, DAY, change=LIVE, equal=True),
@@ -100,9 +100,9 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "between two Alive messages; a sixth of the lease if that is too short for the default; default in mode lock: HTCondor's HA_POLL_PERIOD, if that is set", 0.01, 600, change=LIVE, equal=True),
     Variable("HAD_LEASE_DURATION", SECONDS, "3", "how long authority lasts after an acknowledged Alive, and the silence after which a leader is suspected; at least 4 heartbeats, in mode majority at most 15; default in mode lock: HTCondor's HA_LOCK_HOLD_TIME, if that is set", 0.1, 3600, change=LIVE, equal=True),
     Variable("HAD_LEASE_MARGIN", SECONDS, "", "SIGKILL is due this long before authority ends; default: a sixth of the lease, and at least 0.25 if the lease is above 0.5; in modes majority and lock never below a sixth", 0.001, 1800, change=LIVE, equal=True),
-    # The controllee.
-    Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "name of the controllee, <X> below", change=NEVER, equal=True),
-    Variable("<X>", TEXT, "", "path of the controllee's program (default for NEGOTIATOR: $(SBIN)/condor_negotiator)", change=NEXT_START),
+    # The scheduler.
+    Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "name of the scheduler, <X> below", change=NEVER, equal=True),
+    Variable("<X>", TEXT, "", "path of the scheduler's program (default for NEGOTIATOR: $(SBIN)/condor_negotiator)", change=NEXT_START),
     Variable("<X>_ARGS", ARGUMENTS, "", "its arguments, as condor_master reads them; it must stay in the foreground", change=NEXT_START),
     Variable("<X>_ENVIRONMENT", Kind.ENVIRONMENT, "", "added to its environment: A=1;B=2", change=NEXT_START),
     Variable("<X>_USER", TEXT, "", "user it runs as", change=NEXT_START),
@@ -112,8 +112,8 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("<X>_CHECK", ARGUMENTS, "", "health probe command, run as <X>_USER: exit 0 = well; 3, 126, 127 or not to be run = unknown, which never counts; anything else = failed. condor_negotiator has one built in", change=LIVE),
     Variable("<X>_CHECK_INTERVAL", SECONDS, "10", "between two probes", 0.1, DAY, change=LIVE),
     Variable("<X>_CHECK_TIMEOUT", SECONDS, "5", "a probe that takes longer has failed", 0.1, DAY, change=LIVE),
-    Variable("<X>_CHECK_FAILURES", COUNT, "3", "so many failed probes in a row: it hangs; its tree is ended and started again", 1, 1000, change=LIVE),
-    Variable("<X>_READY", ARGUMENTS, "", "command that a member which does not lead runs now and then: exit 0 = the controllee would be of use there; else others stand first. condor_negotiator has one built in", change=LIVE),
+    Variable("<X>_CHECK_FAILURES", COUNT, "3", "so many failed probes in a row: it hangs; it is ended and started again", 1, 1000, change=LIVE),
+    Variable("<X>_READY", ARGUMENTS, "", "command that a member which does not lead runs now and then: exit 0 = the scheduler would be of use there; else others stand first. condor_negotiator has one built in", change=LIVE),
     Variable("<X>_START", ARGUMENTS, "", "instead of a path: command that has another manager start it, within <X>_START_GRACE"),
     Variable("<X>_STOP", ARGUMENTS, "", "command that has it stopped, within <X>_STOP_TIMEOUT"),
     Variable("<X>_STATUS", ARGUMENTS, "", "command that exits with 0 if it runs, 3 if it is stopped; anything else is unknown, which is not stopped"),
@@ -122,20 +122,20 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("<X>_KILL", ARGUMENTS, "", "command that surely kills it; majority needs this or <X>_UNIT"),
     Variable("<X>_KILL_TIMEOUT", SECONDS, "", "for KILL and the STATUS that verifies it; below HAD_LEASE_MARGIN; default: three quarters of that", 0.01, 600),
     Variable("<X>_UNIT", TEXT, "", "its systemd unit, or the directory of its cgroup v2, which is killed and verified; with a unit START, STOP and STATUS are `systemctl` unless they are set"),
-    Variable("HAD_FENCE_TREE", WORD, "auto", "how the controllee's whole process tree is killed and verified", words=("auto", "namespace", "cgroup", "subreaper")),
+    Variable("HAD_FENCE_TREE", WORD, "auto", "how all processes of the scheduler are killed and verified", words=("auto", "namespace", "cgroup", "subreaper")),
     Variable("HAD_ALLOW_UNFENCED", BOOLEAN, "false", "mode majority may start where neither namespace nor cgroup can be had"),
-    Variable("HAD_RESTART_LIMIT", COUNT, "3", "exits of the controllee within the window before the member is unfit", 0, 1000, change=LIVE, equal=True),
+    Variable("HAD_RESTART_LIMIT", COUNT, "3", "exits of the scheduler within the window before the member is unfit", 0, 1000, change=LIVE, equal=True),
     Variable("HAD_RESTART_WINDOW", SECONDS, "300", "the window of HAD_RESTART_LIMIT", 1, 7 * DAY, change=LIVE, equal=True),
     Variable("HAD_UNFIT_COOLDOWN", SECONDS, "360", "how long an unfit member does not stand", 0, 7 * DAY, change=LIVE, equal=True),
     Variable("HAD_FENCE_COMMAND", ARGUMENTS, "", "in mode none, before taking over from a silent leader: must exit with 0, else the take-over is put off", change=LIVE),
-    Variable("HAD_PRE_START", ARGUMENTS, "", "hook before every start of the controllee; anything but exit 0 is a veto: the member is unfit, the next one stands", change=LIVE),
+    Variable("HAD_PRE_START", ARGUMENTS, "", "hook before every start of the scheduler; anything but exit 0 is a veto: the member is unfit, the next one stands", change=LIVE),
     Variable("HAD_POST_START", ARGUMENTS, "", "hook after every start", change=LIVE),
     Variable("HAD_PRE_STOP", ARGUMENTS, "", "hook before a planned stop", change=LIVE),
     Variable("HAD_POST_STOP", ARGUMENTS, "", "hook after every end, and once when hadelect starts; the successor starts after it if the move is planned", change=LIVE),
     Variable("HAD_ON_LEADER_CHANGE", ARGUMENTS, "", "hook on every member after the leader changed", change=LIVE),
     Variable("HAD_HOOK_TIMEOUT", SECONDS, "10", "a hook that takes longer has failed", 0.1, DAY, change=LIVE),
     # Files, addresses, security.
-    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running tree, history; on a local disk"),
+    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running scheduler, history; on a local disk"),
     Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Unix socket for operators, mode 0660"),
     Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "/metrics, /leader, /health, /ready, status page; off for none; port 0 picks one, which the log names"),
     Variable("HAD_SERVICE_ADDRESS", TEXT, "", "IPv4 or IPv6 address that moves with the scheduler: 10.0.0.100/24, or 10.0.0.100/24 dev eth0; the same address on all members"),

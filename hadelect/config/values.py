@@ -317,7 +317,7 @@ def port_of(text: str) -> int | None:
 
 # --- The variables, read by the schema ---
 #
-# Law: if a value was refused, its default is returned, so that one mistake does not hide another.
+# If a value was refused, its default is returned, so that one mistake does not hide another.
 
 T = TypeVar("T")
 DEFAULT = Place("default")
@@ -421,8 +421,8 @@ class Settings:
             self._refuse(name, shared_port(name, texts))
             return ()
         if is_shared:
-            said = "names the port of HTCondor's collector, so none can run on these machines"
-            self.warn(name, said, "choose another port when you set the pool up anew")
+            text = "names the port of HTCondor's collector, so none can run on these machines"
+            self.warn(name, text, "choose another port when you set the pool up anew")
         for entry in texts:
             try:
                 found.append(address(entry))
@@ -472,37 +472,38 @@ class Settings:
         self.error(name, allowed, remedy)
         self.absent.update(self.errors[before:])
 
-    def warn(self, name: str, said: str, remedy: str = "") -> None:
-        self._note(self.warnings, name, said, remedy)
+    def warn(self, name: str, text: str, remedy: str = "") -> None:
+        self._note(self.warnings, name, text, remedy)
 
-    def _note(self, notes: list[str], name: str, said: str, remedy: str) -> None:
+    def _note(self, notes: list[str], name: str, text: str, remedy: str) -> None:
         raw, place = self._raw(name)
         try:
             shown = self.macros.expand(raw)
         except Refused:
             shown = raw
         shown = shown if len(shown) <= 200 else shown[:197] + "…"
-        told = f"{name} = {shown}"
+        setting = f"{name} = {shown}"
         preset = self.macros.find("HAD_PRESET")
         if place is PRESET and preset is not None:
-            place, told = preset.place, f"{told} (by HAD_PRESET)"
+            place, setting = preset.place, f"{setting} (by HAD_PRESET)"
         elif place is DEFAULT and self.language.files:
-            place, told = (
+            place, setting = (
                 Place(str(self.language.files[0])),
-                f"{told} (by default)" if raw else name,
+                f"{setting} (by default)" if raw else name,
             )
-        public = f"{self._public(name, told)}: {said}"
-        finding = Finding(place, f"{told}: {said}", remedy, public).line
+        public = f"{self._public(name, setting)}: {text}"
+        finding = Finding(place, f"{setting}: {text}", remedy, public).line
+        finding.variable = name
         if finding not in notes:
             notes.append(finding)
 
-    def _public(self, name: str, told: str) -> str:
+    def _public(self, name: str, setting: str) -> str:
         """The public part of `NAME = value`: people write arguments behind a program."""
         row = self._rows[name]
         if row.private:
             return name
         is_program = row.name == "<X>" and self.is_set(name)
-        return " ".join(told.split()[:3]) if is_program else told
+        return " ".join(setting.split()[:3]) if is_program else setting
 
     def _refuse(self, name: str, refused: Refused) -> None:
         """Report a refused value, and name an undefined $(NAME) in it: the usual cause."""
@@ -565,8 +566,8 @@ class Settings:
             public = (
                 f"{definition.name}: no such variable"  # It may be a misspelt private variable.
             )
-            said = f"{definition.name} = {definition.text}: no such variable"
-            self.warnings.append(Finding(definition.place, said, remedy, public).line)
+            text = f"{definition.name} = {definition.text}: no such variable"
+            self.warnings.append(Finding(definition.place, text, remedy, public).line)
 
     # --- internal ---------------------------------------------------------------------------------
 

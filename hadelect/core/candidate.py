@@ -17,6 +17,7 @@ from hadelect.core.events import Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.leader import become_leader
 from hadelect.core.lease import claimed_margin
+from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import (
     PreVote,
     PreVoteReply,
@@ -66,14 +67,16 @@ def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0
 def on_leader_timeout(rules: Rules, state: Draft) -> None:
     """No leader is heard any more, or none ever was: plan to stand."""
     if state.leader is None:
-        schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, "no leader is known"))
+        schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, logged(Kind.NO_LEADER)))
         return
     silent = Leadership(state.term, state.leader)
     if state.heard_at == LONG_AGO:
-        because = f"no more word of {state.leader}, which only others heard"
+        reason = logged(Kind.LEADER_UNHEARD, leader=state.leader)
     else:
-        because = f"no Alive from {state.leader} for {(state.now - state.heard_at) / 1000:.1f} s"
-    schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.SILENCE, because, silent))
+        reason = logged(
+            Kind.LEADER_SILENT, leader=state.leader, silence_ms=state.now - state.heard_at
+        )
+    schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.SILENCE, reason, silent))
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
@@ -86,7 +89,7 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
         return
     state.wanted = state.stand_at = None
     state.candidacy = replace(wanted, since=state.now, insisted=0)
-    change_role(rules, state, Role.ELECTION, wanted.cause, wanted.because)
+    change_role(rules, state, Role.ELECTION, wanted.cause, wanted.reason)
     match wanted.phase:
         case Phase.PREVOTE | Phase.FENCE:
             send_prevotes(rules, state)
@@ -101,13 +104,13 @@ def next_look(rules: Rules, state: State) -> Millis:
     instants = [Millis(state.now + rules.round_ms)]
     if promise:
         instants.append(promise.until)
-    if state.mute_until > state.now:
-        instants.append(state.mute_until)
+    if state.embargo_until > state.now:
+        instants.append(state.embargo_until)
     return min(instants)
 
 
-def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
-    state.wanted = Candidacy(Phase.PREVOTE, cause, because)
+def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEvent) -> None:
+    state.wanted = Candidacy(Phase.PREVOTE, cause, reason)
     start_candidacy(rules, state)
 
 
@@ -147,7 +150,7 @@ def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) 
         return  # Not an answer to our last probes.
     state.heard_at, state.stalled_ms = state.now, Millis(0)
     wait_again(state, Millis(state.now + rules.lease_ms))
-    state.tell(f"{sender} answers a probe: it is alive")
+    state.log(Kind.LEADER_ANSWERS, leader=sender)
 
 
 # --- The phases: pre-vote and vote ---
@@ -169,7 +172,7 @@ def start_vote(rules: Rules, state: Draft) -> None:
     candidacy = state.candidacy
     assert candidacy is not None
     if because := obstacle(rules, state, state.now):
-        to_passive(rules, state, Cause.LOST_ELECTION, because)
+        to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.MAY_NOT_STAND, obstacle=because))
         schedule(rules, state, candidacy, rules.round_ms)
         return
     if silent := commands.leader_to_fence(rules, state):
@@ -183,9 +186,9 @@ def start_vote(rules: Rules, state: Draft) -> None:
         promised_term=term,
         promised_to=rules.me,
         promised_hash=state.secret_hash,
-        forgetful=False,
+        started_without_record=False,
     )
-    state.promise, state.forgetful = None, False
+    state.promise, state.started_without_record = None, False
     serial = state.promise_serial = state.persist(record)
     claim = replace(candidacy, phase=Phase.VOTE, term=term, serial=serial, claimed_at=state.now)
     send_vote_requests(rules, state, claim)
@@ -229,13 +232,13 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.PREVOTE:
         return
-    said = Leadership(reply.standing.term, reply.standing.leader or sender)
+    leadership = Leadership(reply.standing.term, reply.standing.leader or sender)
     if candidacy.since != reply.round:
         # A late answer to an earlier question: rounds must not be shorter than its way.
         trip = Millis(state.now - reply.round)
         if candidacy.trip_ms < trip <= rules.lease_ms // 2:
             state.candidacy = replace(candidacy, trip_ms=trip)
-    elif reply.refusal is VoteDenial.LEADER_ALIVE and said not in state.released:
+    elif reply.refusal is VoteDenial.LEADER_ALIVE and leadership not in state.released:
         on_leader_elsewhere(rules, state, sender, reply)
     else:
         tally(rules, state, sender, reply.refusal)
@@ -252,10 +255,11 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
     # The lock knows for how long its holder may go on.
     lease_ms = promise_length(standing.longest_lease_ms) if sender == LOCK else rules.lease_ms
     until = lease_ms - standing.leader_heard_ms
-    word = "leads" if standing.leader == sender else f"hears {leader or 'a leader'}"
-    because = f"{sender} {word} (term {standing.term})"
+    kind = Kind.STILL_LEADS if standing.leader == sender else Kind.PEER_HEARS_LEADER
+    heard = sender if standing.leader == sender else leader or "a leader"
+    event = logged(kind, peer=sender, leader=heard, term=standing.term)
     if until <= 0:
-        retry_later(rules, state, Cause.FOLLOWS, because)
+        retry_later(rules, state, Cause.FOLLOWS, event)
         return
     if state.leader != leader:
         state.heard_at = LONG_AGO
@@ -263,14 +267,14 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
     state.told_at = Millis(state.now - standing.leader_heard_ms - rules.stall_ms)
     state.stalled_ms = Millis(0)
     wait_again(state, Millis(state.now + until))
-    to_passive(rules, state, Cause.FOLLOWS, because)
+    to_passive(rules, state, Cause.FOLLOWS, event)
 
 
-def retry_later(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
+def retry_later(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
     """Step back for a round, then ask all again."""
     candidacy = state.candidacy
     assert candidacy is not None
-    to_passive(rules, state, cause, because)
+    to_passive(rules, state, cause, event)
     retry = replace(candidacy, phase=Phase.PREVOTE, grants=(), refusals=())
     schedule(rules, state, retry, rules.round_ms)
     # Another candidate, perhaps one that we do not hear: let all seniors go first, heard or not.
@@ -345,8 +349,10 @@ def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     needed = rules.majority if rules.counts_votes else "all it reaches"
     counted = (rules.me, *rules.others) if not rules.counts_votes else rules.electorates[0]
     grants = len([name for name in candidacy.grants if name in counted])
-    because = f"{grants} grants, needs {needed}" + (f"; {refused}" if refused else "")
-    retry_later(rules, state, Cause.LOST_ELECTION, because)
+    lost = logged(
+        Kind.TOO_FEW_VOTES, votes=grants, needed=needed, refusals=refused and f"; {refused}"
+    )
+    retry_later(rules, state, Cause.LOST_ELECTION, lost)
 
 
 def on_quorum(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
@@ -457,7 +463,7 @@ def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
-    """When to ask again. Members that are only mute will vote soon, so ask them sooner. Ask even
+    """When to ask again. Members under a vote embargo will vote soon, so ask them sooner. Ask even
     sooner if one hears a leader: our question may have overtaken its Resign. So, too, if a
     promise is in the way: that to a silent leader ends a moment after ours. But always leave the
     others enough time to answer.

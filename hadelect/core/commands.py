@@ -1,8 +1,9 @@
 """The administrator's commands: when the hooks, the health probe and the fence command run."""
 
-from hadelect.core.effects import Cancel, End, Run, Start, Stop
+from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
 from hadelect.core.events import CommandFinished
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.queries import reaches
 from hadelect.core.state import Candidacy, Check, Draft, PeerView, Phase, ResignState, State
 from hadelect.core.vocabulary import (
@@ -90,11 +91,11 @@ def cancel_hooks(state: Draft) -> None:
             begin_next(state)
 
 
-# --- Hooks around the controllee's start and stop ---
+# --- Hooks around the scheduler's start and stop ---
 
 
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Start the controllee in the present leadership, after HAD_PRE_START."""
+    """Start the scheduler in the present leadership, after HAD_PRE_START."""
     state.hooks = replace(state.hooks, undo=CommandKind.POST_STOP in rules.errands)
     if CommandKind.PRE_START in rules.errands:
         ask(rules, state, CommandKind.PRE_START, cause, (old, rules.me))
@@ -103,7 +104,7 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
 
 
 def start_now(rules: Rules, state: Draft) -> None:
-    """Start the controllee if authority still allows it: earlier hooks may have taken long."""
+    """Start the scheduler if authority still allows it: earlier hooks may have taken long."""
     leading = state.leading
     assert leading is not None
     if leading.deadline <= state.now:
@@ -115,7 +116,7 @@ def start_now(rules: Rules, state: Draft) -> None:
 
 
 def start_after(state: Draft, wait_ms: int) -> None:
-    """Plan the next start. Whatever changes the state files until then is not the controllee."""
+    """Plan the next start. Whatever changes the state files until then is not the scheduler."""
     assert state.leading is not None
     state.restart_at = Millis(state.now + wait_ms)
     if wait_ms and state.leading.started:
@@ -123,7 +124,7 @@ def start_after(state: Draft, wait_ms: int) -> None:
 
 
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Planned stop, after HAD_PRE_STOP if the controllee runs.
+    """Planned stop, after HAD_PRE_STOP if the scheduler runs.
 
     The files of a long queue take a second to compare. That comes first, while it still serves.
     """
@@ -142,11 +143,11 @@ def stop_compared(rules: Rules, state: Draft, leaving: ResignState, *, runs: boo
     if runs and CommandKind.PRE_STOP in rules.errands:
         ask(rules, state, CommandKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:
-        state.do(Stop(state.term, kill=False, because=leaving.because))
+        state.do(EndLeadership(state.term, kill=False, because=leaving.because))
 
 
 def mark_stopping(state: Draft) -> None:
-    """A controllee that cannot be killed goes on saying so."""
+    """A scheduler that cannot be killed goes on saying so."""
     if state.controllee.state is not ControlleeState.STOP_FAILED:
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
 
@@ -169,11 +170,11 @@ def undo(
 
 def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
     """A new HAD_ON_LEADER_CHANGE is not told of the present leader. A new HAD_POST_STOP is due for
-    a controllee that already runs or starts. (A removed hook that still waits will do nothing.)
+    a scheduler that already runs or starts. (A removed hook that still waits will do nothing.)
     """
     come = [errand for errand in new.errands if errand not in rules.errands]
     if CommandKind.ON_LEADER_CHANGE in come:
-        state.hooks = replace(state.hooks, told=state.leader)
+        state.hooks = replace(state.hooks, announced=state.leader)
     if CommandKind.POST_STOP in come and state.controllee.state is not ControlleeState.STOPPED:
         state.hooks = replace(state.hooks, undo=True)
 
@@ -189,23 +190,23 @@ def tell_leader(rules: Rules, state: Draft) -> None:
     hooks = state.hooks
     if state.leading and state.controllee.state is ControlleeState.STARTING:
         return
-    new, old = state.leader, hooks.told
+    new, old = state.leader, hooks.announced
     if CommandKind.ON_LEADER_CHANGE not in rules.errands or new is None or new == old:
         return
     late = [run for run in hooks.waiting if is_notification(run)]
     if late:
         old = late[0].old
     waiting = tuple(run for run in hooks.waiting if run not in late)
-    state.hooks = replace(hooks, told=new, waiting=waiting)
+    state.hooks = replace(hooks, announced=new, waiting=waiting)
     cause = state.leading.cause if state.leading else Cause.FOLLOWS
     if cause is Cause.FOLLOWS and old is not None and hooks.farewell == old:
         cause = Cause.HANDOVER
     ask(rules, state, CommandKind.ON_LEADER_CHANGE, cause, (old, new))
 
 
-# --- The health probe: a controllee that hangs counts as ended ---
+# --- The health probe: a scheduler that hangs counts as ended ---
 #
-# 1. A probe that could not run says nothing about the controllee: it is logged and never counts.
+# 1. A probe that could not run says nothing about the scheduler: it is logged and never counts.
 # 2. Before the first success, failures within the start grace do not count.
 # 3. After enough failures in a row, the process tree is ended and the leadership goes on. This
 #    counts as an end like any other (restart with backoff, restart limit, unfit).
@@ -265,36 +266,38 @@ def on_checked(rules: Rules, state: Draft, ran: CommandFinished) -> None:
     if ran.outcome is Outcome.DONE:
         state.check = replace(check, passed=True, failures=0, because="")
         if check.because:
-            state.tell(f"{name} is well again")
+            state.log(Kind.PROBE_PASSED, scheduler=name)
     elif ran.outcome is Outcome.UNKNOWN:
-        not_well(state, f"the probe of {name} tells nothing: {ran.because}")
+        not_well(state, logged(Kind.PROBE_UNKNOWN, scheduler=name, because=ran.because))
     elif check.passed or state.now >= check.grace_until:
         failures = check.failures + 1
         state.check = replace(check, failures=failures)
-        not_well(state, f"the probe of {name} failed: {ran.because}")
+        not_well(state, logged(Kind.PROBE_FAILED, scheduler=name, because=ran.because))
         if failures >= rules.check_failures and not state.leaving:
-            end_hung(state, f"{name} hangs: {failures} probes in a row failed ({ran.because})")
+            end_hung(
+                state, logged(Kind.HANGS, scheduler=name, failures=failures, because=ran.because)
+            )
 
 
-def not_well(state: Draft, because: str) -> None:
+def not_well(state: Draft, event: LogEvent) -> None:
     """Log the result if it changed."""
-    if because != state.check.because:
-        state.check = replace(state.check, because=because)
-        state.tell(because, warning=True)
+    if str(event) != state.check.because:
+        state.check = replace(state.check, because=str(event))
+        state.emit(event, warning=True)
 
 
-def end_hung(state: Draft, hung: str) -> None:
+def end_hung(state: Draft, hung: LogEvent) -> None:
     state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
-    state.check = Check(failures=state.check.failures, hung=hung)
-    state.tell(hung, warning=True)
-    state.do(End(state.term, hung))
+    state.check = Check(failures=state.check.failures, hung=str(hung))
+    state.emit(hung, warning=True)
+    state.do(EndRun(state.term, str(hung)))
 
 
 # --- HAD_FENCE_COMMAND: before taking over from a silent leader, in mode none ---
 #
 # A silent leader may be alive, and in mode none only this command can make sure that it is not. No
 # command is needed if the end of the leadership is proven, or if the leader is heard again and runs
-# nothing. Mode majority has no such command: there the lease has ended the controllee.
+# nothing. Mode majority has no such command: there the lease has ended the scheduler.
 
 
 def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
@@ -308,11 +311,11 @@ def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
 
 
 def is_back(rules: Rules, peer: PeerView, state: State) -> bool:
-    """Whether the peer has restarted and waits, with nothing left of its old controllee."""
-    said = peer.standing
-    if said is None or not reaches(rules, peer, state.now):
+    """Whether the peer has restarted and waits, with nothing left of its old scheduler."""
+    standing = peer.standing
+    if standing is None or not reaches(rules, peer, state.now):
         return False
-    return said.role is Role.PASSIVE and said.controllee.state is ControlleeState.STOPPED
+    return standing.role is Role.PASSIVE and standing.controllee.state is ControlleeState.STOPPED
 
 
 def fence_first(rules: Rules, state: Draft, candidacy: Candidacy, silent: Leadership) -> None:

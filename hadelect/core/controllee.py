@@ -1,6 +1,6 @@
-"""How a member reacts to news from its controllee, its disk, its hooks and its replication daemon.
+"""How a member reacts to news from its scheduler, its disk, its hooks and its replication daemon.
 
-1. The controllee is a whole process tree; STOPPED means that the supervisor verified its end.
+1. The scheduler is a whole process tree; STOPPED means that the supervisor verified its end.
 2. A leader restarts it locally: the first time within a window at once, then with capped
    exponential backoff. After too many ends in a window, or if exec fails, the member is unfit and
    resigns in favour of a fit one.
@@ -14,7 +14,7 @@ from typing import assert_never
 
 from hadelect.core import candidate, commands, replica_gate
 from hadelect.core.candidate import give_up
-from hadelect.core.effects import Cancel, End, Run, Stop
+from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -30,11 +30,21 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.leader import say_alive
 from hadelect.core.lease import release
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries import is_idle, lacks_state, unfit_because
 from hadelect.core.resign import begin_resign, continue_resign, on_tree_dead
 from hadelect.core.roles import change_role, to_passive
-from hadelect.core.state import Candidacy, Check, Draft, Gate, Phase, ResignState, State
+from hadelect.core.state import (
+    Candidacy,
+    Check,
+    Draft,
+    Gate,
+    LeaderState,
+    Phase,
+    ResignState,
+    State,
+)
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     Cause,
@@ -61,24 +71,23 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
     program = "" if ready.has_program else NO_PROGRAM
     state.fitness = replace(state.fitness, leftover="", program=program)
     if state.role is Role.PRE:
-        because = "ready: nothing of an earlier life runs"
-        change_role(rules, state, Role.PASSIVE, Cause.BOOT, because)
+        change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
         # The previous run may have ended without HAD_POST_STOP.
         commands.ask(rules, state, CommandKind.POST_STOP, Cause.BOOT)
 
 
 def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
-    because = f"stop_failed: {stuck.because}"
-    if state.fitness.leftover == because:
+    event = logged(Kind.LEFTOVER_RUNS, because=stuck.because)
+    if state.fitness.leftover == str(event):
         return
-    state.fitness = replace(state.fitness, leftover=because)
-    state.tell(because, warning=True)
+    state.fitness = replace(state.fitness, leftover=str(event))
+    state.emit(event, warning=True)
     if waits_to_start(state) and not state.leaving and not rules.holds:
         why = f"{rules.identity.controllee} cannot be started here again: {stuck.because}"
         successor = replica_gate.successor(rules, state)
         begin_resign(rules, state, ResignState(successor, Cause.UNFIT, why))
     elif state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.UNFIT, because)
+        to_passive(rules, state, Cause.UNFIT, event)
 
 
 def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
@@ -88,18 +97,24 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
     if state.fitness.foreign == seen.because:
         return
     state.fitness, state.report_due = replace(state.fitness, foreign=seen.because), state.now
-    because = seen.because or "the scheduler that hadelect did not start has ended"
-    state.tell(because, warning=bool(seen.because))
-    if state.role is Role.ELECTION and seen.because:
-        to_passive(rules, state, Cause.UNFIT, because)
+    if not seen.because:
+        state.log(Kind.FOREIGN_ENDED)
+        return
+    event = logged(Kind.FOREIGN_RUNS, found=seen.because)
+    state.emit(event, warning=True)
+    if state.role is Role.ELECTION:
+        to_passive(rules, state, Cause.UNFIT, event)
 
 
 def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Whether the controllee would be of use here decides only who stands first."""
+    """Whether the scheduler would be of use here decides only who stands first."""
     if state.fitness.unready == asked.because:
         return
     state.fitness, state.report_due = replace(state.fitness, unready=asked.because), state.now
-    state.tell(f"not ready yet: {asked.because}" if asked.because else "ready to take over")
+    if asked.because:
+        state.log(Kind.NOT_READY, because=asked.because)
+    else:
+        state.log(Kind.READY_TO_TAKE_OVER)
 
 
 def waits_to_start(state: State) -> bool:
@@ -145,8 +160,8 @@ def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     state.controllee = replace(
         state.controllee, name=name, state=event.state, pid=event.pid, since=event.since
     )
-    state.leading = replace(leading, lacked=False, restarting=False)
-    state.tell(f"{name} runs, pid {event.pid}" if event.pid else f"{name} runs")
+    state.leading = replace(leading, has_run=True, lacked=False, restarting=False)
+    state.log(Kind.RUNS if event.pid else Kind.RUNS_EXTERNALLY, scheduler=name, pid=event.pid)
     say_alive(rules, state)  # Tell all peers now, not a heartbeat later.
     if first:
         restarted = state.exits or leading.restarting
@@ -181,7 +196,7 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
         return
     proof = DeathProof(event.term, rules.me, event.secret)
     release(state, proof)
-    state.send(rules.peers, Resign(proof, None, event.because or "its controllee is verified dead"))
+    state.send(rules.peers, Resign(proof, None, event.because or "its scheduler is verified dead"))
 
 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
@@ -190,12 +205,14 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         return
     because = f"{state.check.hung}; {event.because}" if state.check.hung else event.because
     planned = ends_for_restart(state)
-    words = f"{rules.identity.controllee} ended{' for its restart' if planned else ''}: {because}"
-    state.tell(words, warning=not planned)
+    kind = Kind.ENDED_FOR_RESTART if planned else Kind.ENDED
+    ended = logged(kind, scheduler=rules.identity.controllee, because=because)
+    state.emit(ended, warning=not planned)
     commands.stop_probing(state)
     if event.exec_failed:
         resign_unfit(rules, state, because)
         return
+    state.leading = leading = replace(leading, has_run=True)
     commands.undo(rules, state, Cause.RESTART)
     mark_stopped(rules, state)
     if planned:
@@ -213,7 +230,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
 
 
 def start_again(rules: Rules, state: Draft, because: str) -> None:
-    """Restart the controllee: the first time at once, then after a pause. Resign at the limit."""
+    """Restart the scheduler: the first time at once, then after a pause. Resign at the limit."""
     recent = tuple(at for at in state.exits if state.now - at < rules.restart_window_ms)
     state.exits = (*recent, state.now)
     exits = len(state.exits)
@@ -226,15 +243,15 @@ def start_again(rules: Rules, state: Draft, because: str) -> None:
 
 
 def wait_for_resume(rules: Rules, state: Draft) -> None:
-    """The pool is paused: whoever works on the controllee has ended it."""
+    """The pool is paused: whoever works on the scheduler has ended it."""
     name = rules.identity.controllee
     mark_stopped(rules, state)
     state.restart_at = None
-    state.tell(f"{name} is not started again while paused; `hadelect restart` starts it")
+    state.log(Kind.LEFT_STOPPED, scheduler=name)
 
 
 def on_hold_changed(rules: Rules, state: Draft) -> None:
-    """A pause has begun or ended. After it, the controllee runs and is probed again."""
+    """A pause has begun or ended. After it, the scheduler runs and is probed again."""
     if state.leading is None or state.leaving:
         return
     if rules.paused:
@@ -259,26 +276,40 @@ def pause_before(restart_number: int) -> int:
 
 
 def restart_due(state: State) -> Millis | None:
-    """When to restart the controllee, but not before HAD_POST_STOP of its end is over."""
+    """When to restart the scheduler, but not before HAD_POST_STOP of its end is over."""
     return None if commands.is_pending(state, CommandKind.POST_STOP) else state.restart_at
 
 
 def restart(rules: Rules, state: Draft) -> None:
-    """Restart the controllee in the same term when the time has come and authority allows it."""
+    """Restart the scheduler in the same term when the time has come and authority allows it."""
     leading, due = state.leading, restart_due(state)
     if leading is None or due is None or state.now < due:
         return
     if leading.deadline <= state.now or lacks_state(rules, state):
         commands.start_after(state, rules.heartbeat_ms)
         return
+    if leading.started and not rules.holds and replica_gate.heard_of_newer(rules, state):
+        make_way_for_newer_state(rules, state, leading)
+        return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
     state.restart_at = None
     replica_gate.start(rules, state, Cause.RESTART, rules.me)
 
 
+def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
+    """Every exec has failed so far. Only a new leadership fetches another member's state.
+
+    Example, mode none: cm2 is cut off and cannot start. Meanwhile cm3 leads and writes. The network
+    heals, and cm2 stays leader. Its next start must not replace what cm3 wrote.
+    """
+    state.leading = replace(leading, started=False)  # So there is no last state to hand over.
+    why = "its scheduler has not run, and another member has a newer state"
+    begin_resign(rules, state, ResignState(replica_gate.successor(rules, state), Cause.UNFIT, why))
+
+
 def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     """Resign in favour of a fit member and stay away for the cooldown. If nobody else could lead,
-    go on trying: a cooldown would only keep the pool without a controllee.
+    go on trying: a cooldown would only keep the pool without a scheduler.
     """
     if rules.paused:
         wait_for_resume(rules, state)
@@ -295,7 +326,7 @@ def try_again(rules: Rules, state: Draft) -> None:
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
     commands.start_after(state, pause_before(max(RESTARTS_ALONE, len(state.exits))))
     if len(state.exits) <= rules.restart_limit:
-        state.tell(f"{name} is tried again here: no other member could lead")
+        state.log(Kind.TRIED_AGAIN, scheduler=name)
 
 
 def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> None:
@@ -309,17 +340,17 @@ def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> No
 
 def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
-    because = f"stop_failed: {event.because}; nobody starts before it is dead"
-    state.tell(because, warning=True)
+    stuck = logged(Kind.STOP_FAILED, because=event.because)
+    state.emit(stuck, warning=True)
     if state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.UNFIT, because)
+        to_passive(rules, state, Cause.UNFIT, stuck)
 
 
 # --- A restart by an operator ---
 
 
 def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
-    """End the controllee, after HAD_PRE_STOP, and start it again in the same leadership. One that
+    """End the scheduler, after HAD_PRE_STOP, and start it again in the same leadership. One that
     waits for its next restart is started now.
     """
     if refusal := restart_refusal(rules, state):
@@ -327,7 +358,7 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
         return
     assert state.leading is not None
     name = rules.identity.controllee
-    state.tell(f"restarts {name}: {asked.because}")
+    state.log(Kind.RESTART_ORDERED, scheduler=name, because=asked.because)
     state.answer(asked.id, f"{rules.me} restarts {name}", ok=True)
     state.leading = replace(state.leading, restarting=True)
     if is_idle(state):
@@ -341,7 +372,7 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
 
 
 def restart_refusal(rules: Rules, state: State) -> str:
-    """Why the controllee cannot be restarted here now; "" = it can."""
+    """Why the scheduler cannot be restarted here now; "" = it can."""
     name, controllee = rules.identity.controllee, state.controllee.state
     if state.leading is None:
         where = f"{state.leader} leads" if state.leader else "nobody leads"
@@ -358,11 +389,11 @@ def restart_refusal(rules: Rules, state: State) -> str:
 def end_for_restart(state: Draft) -> None:
     commands.stop_probing(state)
     commands.mark_stopping(state)
-    state.do(End(state.term, "restarted by an operator"))
+    state.do(EndRun(state.term, "restarted by an operator"))
 
 
 def ends_for_restart(state: State) -> bool:
-    """Whether the controllee is being ended only because an operator wants it restarted."""
+    """Whether the scheduler is being ended only because an operator wants it restarted."""
     restarting = state.leading is not None and state.leading.restarting
     stopping = state.controllee.state is ControlleeState.STOPPING
     return restarting and stopping and not state.check.hung
@@ -373,9 +404,10 @@ def ends_for_restart(state: State) -> bool:
 
 def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None:
     """The member is unfit at once and cannot vote. A leader goes on."""
-    because = f"the state directory does not take writes: {failed.because}"
+    event = logged(Kind.DISK_FAILED, because=failed.because)
+    because = str(event)
     if not state.fitness.store:
-        state.tell(because, warning=True)
+        state.emit(event, warning=True)
     retry_at = Millis(state.now + STORE_RETRY_MS)
     state.fitness = replace(state.fitness, store=because, store_retry_at=retry_at)
     if state.candidacy and state.candidacy.phase is Phase.VOTE:
@@ -389,21 +421,21 @@ def store_works(state: Draft, serial: int) -> None:
     state.durable = max(state.durable, serial)
     if state.fitness.store:
         state.fitness = replace(state.fitness, store="")
-        state.tell("the state directory takes writes again")
+        state.log(Kind.DISK_WORKS)
 
 
 def recover(state: Draft) -> None:
     """After the cooldown, the member is fit again. After a disk failure, try to write again."""
     if state.fitness.until is not None and state.now >= state.fitness.until:
         state.fitness = replace(state.fitness, controllee="", state="", until=None)
-        state.tell("its cooldown is over: fit again")
+        state.log(Kind.COOLDOWN_OVER)
     if state.fitness.store and state.now >= state.fitness.store_retry_at:
         state.fitness = replace(state.fitness, store_retry_at=Millis(state.now + STORE_RETRY_MS))
         state.persist(state.record)
 
 
 def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
-    """Forget failures and cooldown. A leader that waits for the next restart of its controllee
+    """Forget failures and cooldown. A leader that waits for the next restart of its scheduler
     restarts it now; a state directory that took no writes is tried now.
     """
     fitness, waits = state.fitness, state.restart_at is not None
@@ -417,7 +449,7 @@ def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     elif not forgets:
         state.answer(asked.id, f"{rules.me} had no failures", ok=True)
     else:
-        state.tell(f"its failures are forgotten: {asked.because}")
+        state.log(Kind.FAILURES_FORGOTTEN, because=asked.because)
         text = (
             f"the failures of {rules.me} are forgotten, it counts as fit; `hadelect status` shows"
             f" whether {rules.identity.controllee} goes on running"
@@ -458,7 +490,7 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
         return
     if ran.outcome is not Outcome.DONE:
         state.hooks = replace(state.hooks, failed=(run.errand, run.id))
-        state.tell(f"{run.errand.value} failed: {ran.because}", warning=True)
+        state.warn(Kind.HOOK_FAILED, hook=run.errand.value, because=ran.because)
     if run.errand is CommandKind.PRE_START:
         before_start(rules, state, run, ran)
     elif run.errand is CommandKind.PRE_STOP:
@@ -466,7 +498,7 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
 
 
 def before_start(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
-    """HAD_PRE_START is over: start the controllee, unless the hook vetoed that."""
+    """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
     elif replica_gate.heard_of_newer(rules, state):
@@ -476,10 +508,10 @@ def before_start(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
 
 
 def before_stop(state: Draft) -> None:
-    """HAD_PRE_STOP is over: end the controllee, whatever the hook said."""
+    """HAD_PRE_STOP is over: end the scheduler, whatever the hook said."""
     runs_still = state.controllee.state is ControlleeState.RUNNING
     if state.leaving:
-        state.do(Stop(state.term, kill=False, because=state.leaving.because))
+        state.do(EndLeadership(state.term, kill=False, because=state.leaving.because))
     elif state.leading and state.leading.restarting and runs_still:
         end_for_restart(state)
 
@@ -490,18 +522,21 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
     state.candidacy = replace(asking, fence_id=0)
     if ran.outcome is Outcome.DONE:
         state.fenced = asking.silent
-        state.tell(f"HAD_FENCE_COMMAND: {asking.silent.leader} is fenced")
+        state.log(Kind.FENCED, leader=asking.silent.leader)
         candidate.send_prevotes(rules, state)
         return
     failures = asking.fence_failures + 1
     wait = min(FENCE_LONGEST_MS, FENCE_FIRST_MS * 2 ** min(failures - 1, 10))
-    words = (
-        f"HAD_FENCE_COMMAND failed ({ran.because}): no take-over from {asking.silent.leader},"
-        f" tried again in {wait / 1000:g} s"
+    event = logged(
+        Kind.FENCE_FAILED,
+        hook=CommandKind.FENCE.value,
+        leader=asking.silent.leader,
+        because=ran.because,
+        wait_ms=wait,
     )
     state.hooks = replace(state.hooks, failed=(CommandKind.FENCE, ran.id))
-    state.tell(words, warning=True)
-    to_passive(rules, state, Cause.LOST_ELECTION, words)
+    state.emit(event, warning=True)
+    to_passive(rules, state, Cause.LOST_ELECTION, event)
     again = replace(asking, phase=Phase.PREVOTE, fence_id=0, fence_failures=failures)
     candidate.schedule(rules, state, again, wait)
 
@@ -511,7 +546,7 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
 # 1. The state is ready: run HAD_PRE_START, then start. It is not ready: resign in favour of a
 #    member that could start with the newest state, once per cooldown; if there is none, try
 #    again.
-# 2. A leader whose controllee has run does not resign for a silent daemon: its own files are the
+# 2. A leader whose scheduler has run does not resign for a silent daemon: its own files are the
 #    newest state.
 # 3. If the last copy fails, this is logged and delays nothing: the next leader fetches what it
 #    lacks, or refuses to start.
@@ -524,9 +559,12 @@ def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None
         not_prepared(rules, state, run, ran)
         return
     assert state.replica is not None
-    took, version = (state.now - state.gate.since) / 1000, state.replica.version
-    words = f"its state is ready after {took:.1f} s: {version or 'nothing kept before'}"
-    state.tell(f"{words}; {ran.because}" if ran.because else words, warning=bool(ran.because))
+    took_ms = state.now - state.gate.since
+    version = str(state.replica.version or "nothing kept before")
+    if ran.because:
+        state.warn(Kind.STATE_READY_WITH_LOSS, took_ms=took_ms, version=version, loss=ran.because)
+    else:
+        state.log(Kind.STATE_READY, took_ms=took_ms, version=version)
     state.gate = Gate()
     replica_gate.allow_start(rules, state, run.cause, run.old)
 
@@ -535,14 +573,14 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
     """Do not start. Resign if another member could start; otherwise try again."""
     assert state.replica is not None
     assert state.leading is not None
-    words = f"{rules.identity.controllee} is not started, its state is not ready: {ran.because}"
+    event = logged(Kind.STATE_NOT_READY, scheduler=rules.identity.controllee, because=ran.because)
     stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
     if not stays and (heir := replica_gate.heir(rules, state, state.replica)):
-        state.fitness, state.gate = replace(state.fitness, state=words), Gate()
-        resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, words))
+        state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
+        resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))
         return
     if ran.because != state.gate.because:
-        state.tell(words, warning=True)
+        state.emit(event, warning=True)
     again = Millis(state.now + PREPARE_AGAIN_MS)
     state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
 
@@ -551,12 +589,12 @@ def flushed(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None
-        state.tell(f"its last state, {version}, is at {run.new or 'another member'}")
+        successor = run.new or "another member"
+        state.log(Kind.STATE_HANDED_OVER, version=str(version), successor=successor)
     else:
         assert state.leaving is not None
-        why = f"{ran.because}; {replica_gate.at_risk(rules, state, state.leaving.successor)}"
-        words = f"its last state may be nowhere else; it resigns all the same: {why}"
-        state.tell(words, warning=True)
+        at_risk = replica_gate.at_risk(rules, state, state.leaving.successor)
+        state.warn(Kind.STATE_NOT_HANDED_OVER, because=ran.because, at_risk=at_risk)
     continue_resign(rules, state)
 
 
@@ -574,8 +612,10 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
     if new.problem != old.problem:
         state.report_due = state.now
-        words = new.problem or f"its copy of the state is well: {new.version or 'none yet'}"
-        state.tell(words, warning=bool(new.problem))
+        if new.problem:
+            state.warn(Kind.COPY_UNWELL, problem=new.problem)
+        else:
+            state.log(Kind.COPY_WELL, version=str(new.version or "none yet"))
     news = (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem)
     if news and state.gate.retry_at is not None:
         # Repeat a failed preparation at once: what it lacked may be there now.
@@ -591,4 +631,4 @@ def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
         return
     until = fitness.until if fitness.controllee else None
     state.fitness, state.report_due = replace(fitness, state="", until=until), state.now
-    state.tell("it has the newest state: fit again")
+    state.log(Kind.CAUGHT_UP)

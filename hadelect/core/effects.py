@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Protocol, assert_never
 
 from hadelect.core.frozen import dataclass
+from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Message, Probe, ProbeReply
 from hadelect.core.vocabulary import (
     Cause,
@@ -51,10 +52,10 @@ class Record:
     promised_life: str = ""  # The `life` in that leader's Hello.
     promised_hash: str = ""  # SHA-256 of the secret that voids the promise.
     longest_lease_ms: Millis = Millis(0)  # The longest lease ever promised.
-    forgetful: bool = False  # Begun without a record, and nothing promised since: still mute.
+    started_without_record: bool = False  # And it has promised nothing since.
     clean: bool = False  # Written at a clean stop: only then the two below are valid.
     promised_until: Millis = Millis(0)  # On CLOCK_BOOTTIME of this boot.
-    mute_until: Millis = Millis(0)
+    embargo_until: Millis = Millis(0)
     config: PoolConfig | None = None  # The agreed configuration; None = that of the file.
     file_lease_ms: Millis = Millis(0)  # In this member's file when it was last read.
     drained_because: str = ""  # The operator's reason, and who it was.
@@ -75,7 +76,7 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start the controllee; its tree gets SIGKILL at `deadline` (our own CLOCK_BOOTTIME)."""
+    """Start the scheduler; its tree gets SIGKILL at `deadline` (our own CLOCK_BOOTTIME)."""
 
     term: Term
     deadline: Millis
@@ -90,8 +91,11 @@ class Extend:
 
 
 @dataclass(frozen=True, slots=True)
-class Stop:
-    """End the tree: `kill` = SIGKILL at once, else gracefully first. STOPPED reports the end."""
+class EndLeadership:
+    """End the scheduler for good, and reveal the term's secret. STOPPED reports the end.
+
+    `kill`: SIGKILL at once; else gracefully first.
+    """
 
     term: Term
     kill: bool
@@ -107,8 +111,8 @@ class ChangeTerm:
 
 
 @dataclass(frozen=True, slots=True)
-class End:
-    """End the tree, gracefully first; the leadership goes on. STOPPED (not `asked`) reports it."""
+class EndRun:
+    """End the scheduler, gracefully first, and keep leading. STOPPED (not `asked`) reports it."""
 
     term: Term
     because: str
@@ -142,10 +146,14 @@ class Emit:
 
     role: Role
     term: Term
-    because: str
+    event: LogEvent
     cause: Cause | None = None  # Only if the role changed.
     was: Role | None = None
     warning: bool = False
+
+    @property
+    def because(self) -> str:
+        return str(self.event)
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,9 +179,9 @@ Effect = (
     | Persist
     | Start
     | Extend
-    | Stop
+    | EndLeadership
     | ChangeTerm
-    | End
+    | EndRun
     | Run
     | Cancel
     | Emit
@@ -193,9 +201,9 @@ class EffectHandler(Protocol):
     def persist(self, effect: Persist) -> None: ...
     def start(self, effect: Start) -> None: ...
     def extend(self, effect: Extend) -> None: ...
-    def stop(self, effect: Stop) -> None: ...
+    def stop(self, effect: EndLeadership) -> None: ...
     def change_term(self, effect: ChangeTerm) -> None: ...
-    def end_tree(self, effect: End) -> None: ...
+    def end_tree(self, effect: EndRun) -> None: ...
     def run_errand(self, effect: Run) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...
     def emit(self, effect: Emit) -> None: ...
@@ -216,11 +224,11 @@ def carry_out(effects: Iterable[Effect], handler: EffectHandler) -> None:
                 handler.start(effect)
             case Extend():
                 handler.extend(effect)
-            case Stop():
+            case EndLeadership():
                 handler.stop(effect)
             case ChangeTerm():
                 handler.change_term(effect)
-            case End():
+            case EndRun():
                 handler.end_tree(effect)
             case Run():
                 handler.run_errand(effect)

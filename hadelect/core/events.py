@@ -46,7 +46,7 @@ class PeerRefused:
 
 @dataclass(frozen=True, slots=True)
 class DeathNotice:
-    """A leader's supervisor revealed this secret, so the leader's controllee is dead."""
+    """A leader's supervisor revealed this secret, so the leader's scheduler is dead."""
 
     proof: DeathProof
 
@@ -56,7 +56,7 @@ class SupervisorReady:
     """No process of an earlier run is left. The hash is that of the next leadership's secret."""
 
     secret_hash: str
-    has_program: bool = True  # False: it was started as a witness, and cannot run the controllee.
+    has_program: bool = True  # False: it was started as a witness, and cannot run the scheduler.
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class OrphanStillRunning:
 
 @dataclass(frozen=True, slots=True)
 class ForeignControllee:
-    """The controllee's program runs on this machine, but hadelect did not start it. Empty text: it
+    """The scheduler's program runs on this machine, but hadelect did not start it. Empty text: it
     has ended.
     """
 
@@ -77,7 +77,7 @@ class ForeignControllee:
 
 @dataclass(frozen=True, slots=True)
 class ReadinessChanged:
-    """Why the controllee would be of no use on this machine yet; empty text: it would be."""
+    """Why the scheduler would be of no use on this machine yet; empty text: it would be."""
 
     because: str
 
@@ -97,7 +97,7 @@ class ControlleeChanged:
     because: str = ""
     asked: bool = False
     exec_failed: bool = False
-    lacks_state: bool = False  # The controllee was not started, because its state is gone.
+    lacks_state: bool = False  # The scheduler was not started, because its state is gone.
     secret: str = ""
     next_secret_hash: str = ""
 
@@ -120,7 +120,7 @@ class ReplicaChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class ReplicationSaid:
+class ReplicationLogged:
     """News for people: versions were kept aside, an operator accepted a loss …"""
 
     because: str
@@ -213,7 +213,7 @@ class HoldPool:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """Operator: end the controllee and start it again here. The leadership goes on."""
+    """Operator: end the scheduler and start it again here. The leadership goes on."""
 
     id: int
     because: str
@@ -236,6 +236,7 @@ class Reloaded:
     rules: Rules
     because: str
     warning: bool = False
+    unchanged: bool = False  # No variable has another value.
 
 
 Order = (
@@ -255,7 +256,7 @@ Event = (
     | ControlleeChanged
     | CommandFinished
     | ReplicaChanged
-    | ReplicationSaid
+    | ReplicationLogged
     | Persisted
     | PersistFailed
     | Handover

@@ -1,8 +1,8 @@
 """Explains why a member is or is not leader, what delays a failover, and what would help.
 
-Law 1: Every line is a fact of the present state; nothing is guessed or decided here.
-Law 2: The first line says what the member does. Then come the obstacles, then the rest, each group
-       with the most important line first.
+1. Every line is a fact of the present state; nothing is guessed or decided here.
+2. The first line says what the member does. Then come the obstacles, then the rest, each group
+   with the most important line first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -36,7 +36,6 @@ from hadelect.core.text import (
     Reason,
     Topic,
     because,
-    held,
     hindrance,
     reason,
     refused,
@@ -80,7 +79,7 @@ def headline(rules: Rules, state: State, now: Millis) -> Reason:
         case Role.PRE:
             return reason(Topic.STARTING, member=me)
         case Role.ELECTION:
-            why = state.candidacy.because if state.candidacy else ""
+            why = str(state.candidacy.reason) if state.candidacy else ""
             return reason(Topic.STANDS, member=me, because=why)
         case Role.PASSIVE:
             return followed(rules, state, now)
@@ -173,7 +172,7 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
 
 
 def recent_ends(rules: Rules, state: State, now: Millis) -> int:
-    """How often the controllee ended by itself, or was ended as hung, within HAD_RESTART_WINDOW."""
+    """How often the scheduler ended by itself, or was ended as hung, within HAD_RESTART_WINDOW."""
     return sum(now - at < rules.restart_window_ms for at in state.exits)
 
 
@@ -232,7 +231,7 @@ def waiting(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
             yield reason(Topic.PATIENCE_EXTENDED, stall_seconds=seconds(state.stalled_ms))
     elif state.wanted is not None and state.stand_at is not None:
         left = seconds(state.stand_at - now)
-        yield reason(Topic.STANDS_AT, because=state.wanted.because, left_seconds=left)
+        yield reason(Topic.STANDS_AT, because=str(state.wanted.reason), left_seconds=left)
     if seniors := first_in_turn(rules, state, now):
         yield reason(Topic.TURN, members=", ".join(seniors))
 
@@ -355,45 +354,45 @@ def presence(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
 
 
 def usefulness(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
-    said = peer.standing
-    if said is None:
+    standing = peer.standing
+    if standing is None:
         return
     ours = state.leader if state.role is Role.LEADER or leader_lives(state, now) else None
-    if said.leader not in (None, ours, rules.me, peer.name):
-        hears = str(said.leader)
-        yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=said.term)
-    why = could_not_lead(said) if peer.name in rules.identity.members else ""
-    if rules.hold and why == held(rules.hold):  # True of every standby; the promise says it.
+    if standing.leader not in (None, ours, rules.me, peer.name):
+        hears = str(standing.leader)
+        yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=standing.term)
+    why = could_not_lead(standing) if peer.name in rules.identity.members else ""
+    if rules.hold and peer.name != rules.hold.holder and not standing.fit:  # True of every standby.
         return
     if why:
         yield reason(Topic.PEER_COULD_NOT_LEAD, peer=peer.name, because=why)
-    elif said.unready_because:
-        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=said.unready_because)
+    elif standing.unready_because:
+        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=standing.unready_because)
 
 
-def could_not_lead(said: PeerState) -> str:
+def could_not_lead(standing: PeerState) -> str:
     """Why this peer could not lead, by its own report; empty = it could."""
-    if not said.fit:
-        return said.unfit_because or "it is not fit"
-    if said.drained:
-        return because(drained(said.drained_because))
-    return because(reason(Topic.MUTE)) if said.mute else ""
+    if not standing.fit:
+        return standing.unfit_because or "it is not fit"
+    if standing.drained:
+        return because(drained(standing.drained_because))
+    return because(reason(Topic.MUTE)) if standing.vote_embargoed else ""
 
 
 # --- A peer that does not answer ---
 
 
 def peer_headline(rules: Rules, peer: PeerView, now: Millis) -> Reason:
-    said = peer.standing
-    if said is None or peer.heard_at == LONG_AGO:
+    standing = peer.standing
+    if standing is None or peer.heard_at == LONG_AGO:
         return reason(Topic.NEVER_HEARD, member=peer.name, told_by=rules.me)
     return reason(
         Topic.HEARSAY,
         member=peer.name,
         told_by=rules.me,
         silence_seconds=seconds(now - peer.heard_at),
-        role=said.role.value,
-        term=said.term,
+        role=standing.role.value,
+        term=standing.term,
     )
 
 
@@ -433,9 +432,9 @@ def lines(rules: Rules, state: State) -> Iterator[Reason]:
     for name in reached(rules, state, state.now):
         if because := replica_gate.no_link(rules, state, name):
             yield hindrance(Topic.PEER_STATE_NO_LINK, peer=name, because=because)
-    for peer, said in replica_gate.replicas(rules, state):
-        if replica_gate.too_old(rules, state, said):
-            behind = replica_gate.age(said)
+    for peer, copy in replica_gate.replicas(rules, state):
+        if replica_gate.too_old(rules, state, copy):
+            behind = replica_gate.age(copy)
             yield hindrance(Topic.PEER_STATE_BEHIND, peer=peer.name, behind=behind)
 
 

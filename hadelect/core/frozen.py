@@ -4,8 +4,8 @@ A daemon has some 200 such classes, and each step makes a few new values. With r
 generating their methods took a fifth of the daemon's start, and running them took most of the
 simulator's time. The type checker sees dataclasses.dataclass and dataclasses.replace.
 
-Law: A class without slots has a __dict__ for values that are computed once (cached_property). A
-     copy computes them again.
+A class without slots has a __dict__ for values that are computed once (cached_property). A
+copy computes them again.
 """
 
 from collections.abc import Callable
@@ -53,6 +53,26 @@ def names_of(kind: Any) -> tuple[str, ...]:
     """The names of the fields, in order."""
     names: tuple[str, ...] = kind.__struct_fields__
     return names
+
+
+# Fields that have another name on disk. Users and older releases read it: if you rename a stored
+# field, add a row.
+_STORED_NAMES = {
+    "embargo_until": "mute_until",
+    "is_pause": "untouched",
+    "never_saw_leader": "blank",
+    "started_without_record": "forgetful",
+    "vote_embargoed": "mute",
+}
+
+
+def stored_names(kind: Any) -> dict[str, str]:
+    """For each field, in order: its name on disk, and in the code."""
+    return {_STORED_NAMES.get(name, name): name for name in names_of(kind)}
+
+
+def as_stored(value: Any) -> dict[str, Any]:
+    return {key: getattr(value, name) for key, name in stored_names(type(value)).items()}
 
 
 def asdict(value: Any) -> dict[str, Any]:

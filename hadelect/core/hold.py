@@ -20,6 +20,7 @@ high availability.
 
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind
 from hadelect.core.messages import HoldsConfig, PeerState
 from hadelect.core.pool_config import (
     change_under_way,
@@ -70,7 +71,7 @@ def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
         settings = with_hold(state, config, hold)
         change = ConfigChange(settings, asked.because, asked.id, absent=asked.absent)
         state.leading = replace(leading, change=change)
-        state.tell(f"{in_words(hold)}: {asked.because}")
+        state.log(Kind.HOLD_ORDERED, hold=in_words(hold), because=asked.because)
 
 
 def in_words(hold: Hold | None) -> str:
@@ -96,7 +97,7 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
     if state.leading is not None:
         own = refusal_to_begin(rules, state, hold, asked) if hold else refusal_to_end(rules, state)
         return refusal_of_leader(rules, state) or own or upgrades_first(state.peers)
-    if hold and not hold.untouched and rules.counts_votes and not leader:
+    if hold and not hold.is_pause and rules.counts_votes and not leader:
         own = refusal_without_leader(rules, state, hold, asked.absent)
         return own or upgrades_first(state.peers)
     return f"{rules.me} does not lead; ask {leader or 'the leader, once there is one'}"
@@ -199,8 +200,8 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
     if left := absent and may_still_run_ms(state, absent):
         return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
     for name in needed(rules, absent):
-        said = state.peer(name).standing
-        if not is_at_rest(said, absent) or (said and said.config > config.id):
+        standing = state.peer(name).standing
+        if not is_at_rest(standing, absent) or (standing and standing.config > config.id):
             return f"{name} may still follow a leader: ask again in some seconds"
     alone = with_config(rules, replace(config, now=replace(config.now, hold=hold)))
     return obstacle(alone, state, state.now)
@@ -217,11 +218,16 @@ def needed(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
-def is_at_rest(said: PeerState | None, absent: tuple[Name, ...]) -> bool:
+def is_at_rest(standing: PeerState | None, absent: tuple[Name, ...]) -> bool:
     """Whether a member runs nothing, and backs nobody."""
-    if said is None or said.role is Role.PRE or said.leader or set(said.hears) & set(absent):
+    if (
+        standing is None
+        or standing.role is Role.PRE
+        or standing.leader
+        or set(standing.hears) & set(absent)
+    ):
         return False
-    return said.controllee.state is ControlleeState.STOPPED
+    return standing.controllee.state is ControlleeState.STOPPED
 
 
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
@@ -236,7 +242,7 @@ def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: 
     first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
     state.leaderless = LeaderlessHold(asked.id, first, asked.absent, state.now)
     impose(rules, state, first)
-    state.tell(f"{in_words(asked.hold)}, without a leader: {asked.because}", warning=True)
+    state.warn(Kind.HOLD_WITHOUT_LEADER, hold=in_words(asked.hold), because=asked.because)
 
 
 def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
@@ -266,9 +272,9 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_it(state: State, begun: LeaderlessHold, name: Name) -> bool:
-    said = state.peer(name).standing
-    knows = said is not None and said.config == begun.config.id
-    return name in begun.holders and knows and is_at_rest(said, begun.absent)
+    standing = state.peer(name).standing
+    knows = standing is not None and standing.config == begun.config.id
+    return name in begun.holders and knows and is_at_rest(standing, begun.absent)
 
 
 # --- Ends that no holder writes ---
@@ -280,8 +286,7 @@ def tick(rules: Rules, state: Draft) -> None:
     if hold is None or not 0 < record.held_until <= state.now or leader_lives(state, state.now):
         return
     state.persist(replace(record, hold_expired=True))
-    said = f"the pause is over and {hold.holder} does not lead: others may lead again"
-    state.tell(said, warning=True)
+    state.warn(Kind.PAUSE_RAN_OUT, keeper=hold.holder)
 
 
 def end_expired(state: Draft) -> None:
@@ -298,6 +303,5 @@ def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: Hold
     term = next_own_term(rules, state, state.now)
     before = free(config.before) if config.before else None
     impose(rules, state, PoolConfig(term, config.number + 1, free(config.now), before))
-    said = f"{asked.lost} is gone, others may lead again"
-    state.tell(f"{said}: {asked.because}", warning=True)
-    state.answer(asked.id, said, ok=True)
+    state.warn(Kind.HOLD_GIVEN_UP, keeper=str(asked.lost), because=asked.because)
+    state.answer(asked.id, f"{asked.lost} is gone, others may lead again", ok=True)

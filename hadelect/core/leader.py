@@ -1,11 +1,11 @@
 """The leader: its heartbeats (Alive), its authority, and other leaders.
 
 1. Mode majority: authority comes from the Alives that a majority (ourselves included) acked. Mode
-   none: from the last Alive sent, so that a frozen daemon loses its controllee there, too.
+   none: from the last Alive sent, so that a frozen daemon loses its scheduler there, too.
 2. When authority grows, the deadline of the process tree moves, too (see lease.py).
 3. A leader checks its authority before it handles anything else (`member.handle` does that).
 4. Mode none: a leader that learns of a higher term, led or not, goes on in a new term above it. So
-   the fencing token never goes back. The controllee is not touched.
+   the fencing token never goes back. The scheduler is not touched.
 5. Two leaders, mode none: the higher priority stays, unless the other leader cannot hear it. Mode
    majority: the later term stays; the earlier leader has lost its authority already.
 """
@@ -22,6 +22,7 @@ from hadelect.core.lease import (
     with_ack,
     with_next_heartbeat,
 )
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
 from hadelect.core.queries import (
     credible,
@@ -49,7 +50,7 @@ from hadelect.core.vocabulary import (
 
 
 def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
-    """Enough votes: start the controllee, tell all."""
+    """Enough votes: start the scheduler, tell all."""
     until = Millis(candidacy.since + candidacy.lease_ms)
     due = Millis(until - claimed_margin(rules, candidacy.lease_ms))
     voters = [name for name in candidacy.grants if name != rules.me]
@@ -70,8 +71,8 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING, restarts=0, pid=0)
     remember(state, Leadership(state.term, rules.me), leading.secret_hash)
     backers = ", ".join(name for name in (*rules.voters, LOCK) if name in candidacy.grants)
-    because = f"votes of {backers}; {candidacy.because}"
-    change_role(rules, state, Role.LEADER, candidacy.cause, because)
+    elected = logged(Kind.ELECTED, voters=backers, because=str(candidacy.reason))
+    change_role(rules, state, Role.LEADER, candidacy.cause, elected)
     replica_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
     # Written because others may ask after a power cut which term was led.
@@ -209,8 +210,8 @@ def raise_term_if_behind(rules: Rules, state: Draft, standing: PeerState) -> Non
 
 def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> None:
     by = "" if told_by == rival.leader else f", says {told_by}"
-    because = f"{rival.leader} leads term {rival.term}{by}: our controllee dies, then we follow"
-    change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, because)
+    event = logged(Kind.YIELDS, rival=rival.leader, term=rival.term, source=by)
+    change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, event)
 
 
 def on_misfit_leader(rules: Rules, state: Draft, refused: PeerRefused) -> None:
@@ -218,13 +219,14 @@ def on_misfit_leader(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     rival = refused.hello
     if state.leading is None or rival is None:
         return
-    because = refuses_as_double(rules, state)
     is_rival = rival.role is Role.LEADER and not rival.double
     if is_rival and yields_to(rules, refused.sender, rival.identity):
-        because = f"{refused.sender} leads, too, and refuses us"
-    if because:
-        because += ": our controllee dies"
-        change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, because)
+        event = logged(Kind.YIELDS_TO_MISFIT, rival=refused.sender)
+    elif because := refuses_as_double(rules, state):
+        event = logged(Kind.MAY_BE_CLONE, because=because)
+    else:
+        return
+    change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, event)
 
 
 def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) -> None:
@@ -235,20 +237,20 @@ def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) ->
     since = state.now if new else leading.rival_since
     state.leading = replace(leading, rival_since=since, rival_at=state.now)
     if deaf and since is not None and state.now - since > 2 * rules.lease_ms:
-        because = f"{rival.leader} leads and cannot hear us, we hear it: we yield"
-        change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, because)
+        event = logged(Kind.YIELDS_TO_DEAF, rival=rival.leader)
+        change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, event)
         return
     if new:
-        words = f"{rival.leader} leads term {rival.term}, too; we are senior and stay"
-        state.do(Emit(state.role, state.term, words, Cause.SPLIT_BRAIN, state.role, warning=True))
+        event = logged(Kind.STAYS, rival=rival.leader, term=rival.term)
+        state.do(Emit(state.role, state.term, event, Cause.SPLIT_BRAIN, state.role, warning=True))
     if rival.term >= state.term:
         take_higher_term(rules, state)
     elif new:  # The other leader's hooks may have moved our resources.
-        state.hooks = replace(state.hooks, told=None)
+        state.hooks = replace(state.hooks, announced=None)
 
 
 def take_higher_term(rules: Rules, state: Draft) -> None:
-    """Take a term above all known ones; lead it once on disk. The controllee is not touched."""
+    """Take a term above all known ones; lead it once on disk. The scheduler is not touched."""
     leading = state.leading
     if leading is None or leading.higher_term is not None:
         return
@@ -269,7 +271,9 @@ def on_term_durable(rules: Rules, state: Draft, written: Persisted) -> None:
     new = leading.higher_term[0]
     state.do(ChangeTerm(state.term, new))
     state.term, state.leading = new, replace(leading, higher_term=None)
-    state.hooks = replace(state.hooks, told=None)  # The other's hooks may have moved our resources.
+    state.hooks = replace(
+        state.hooks, announced=None
+    )  # The other's hooks may have moved our resources.
     remember(state, Leadership(new, rules.me), leading.secret_hash)
-    state.tell(f"leads on as term {new}: above another leader's; the controllee is not touched")
+    state.log(Kind.TERM_RAISED, term=new)
     say_alive(rules, state)

@@ -15,10 +15,10 @@ from hadelect.core.queries import (
     blocking_misfits,
     copy_now,
     has_learned,
-    is_mute,
+    is_vote_embargoed,
     leader_lives,
 )
-from hadelect.core.state import LONG_AGO, Draft, Known, LeaderState, Promise, State
+from hadelect.core.state import LONG_AGO, Draft, KnownLeadership, LeaderState, Promise, State
 from hadelect.core.vocabulary import (
     ControlleeState,
     Leadership,
@@ -41,7 +41,7 @@ from hadelect.core.vocabulary import (
 # 4. Only the secret of that (term, leader) or its candidate's Withdraw voids a promise early; in
 #    mode none also another leader's Alive, if we followed a leader. A higher term does not: after a
 #    voter lost its disk, the later leadership may have the lower term.
-# 5. A member grants nothing until its own controllee's process tree is verified dead.
+# 5. A member grants nothing until its own scheduler's process tree is verified dead.
 
 REMEMBERED = 16  # Limit for known leaderships, and for ended ones.
 
@@ -52,16 +52,18 @@ def secret_matches(secret: str, secret_hash: str) -> bool:
 
 def remember(state: Draft, leadership: Leadership, secret_hash: str) -> None:
     """Remember the hash that a proof of this leadership's end must match."""
-    if not secret_hash or (state.known and state.known[-1] == Known(leadership, secret_hash)):
+    if not secret_hash or (
+        state.known and state.known[-1] == KnownLeadership(leadership, secret_hash)
+    ):
         return
     others = tuple(entry for entry in state.known if entry.leadership != leadership)
-    state.known = (*others, Known(leadership, secret_hash))[-REMEMBERED:]
+    state.known = (*others, KnownLeadership(leadership, secret_hash))[-REMEMBERED:]
 
 
 def proves(state: State, proof: DeathProof) -> bool:
     """Whether the secret matches a hash that this leader sent.
 
-    A leader that took a higher term without touching its controllee kept its secret. So the hash of
+    A leader that took a higher term without touching its scheduler kept its secret. So the hash of
     any leadership of this leader may match.
     """
     return any(
@@ -86,24 +88,26 @@ def release(state: Draft, proof: DeathProof) -> None:
         state.promise = None
 
 
-def shorten_mute(rules: Rules, state: Draft) -> None:
-    """A member that may have forgotten a promise is mute. In a new pool there was none: all others
-    say that they never knew a leader, and nobody else has called meanwhile. (If many disks are
-    lost at once, its file may be older than the pool.)
+def shorten_embargo(rules: Rules, state: Draft) -> None:
+    """A member that may have forgotten a promise may not vote. In a new pool there was none: all
+    others say that they never knew a leader, and nobody else has called meanwhile. (If many disks
+    are lost at once, its file may be older than the pool.)
 
-    Mode majority: it is mute for the longest lease that any pool may have. Once every other voter
+    Mode majority: the embargo lasts the longest lease of any pool. Once every other voter
     has said how long it may count on a promise, the longest of these is enough.
     """
-    if not state.record.forgetful or state.now >= state.mute_until:
+    if not state.record.started_without_record or state.now >= state.embargo_until:
         return
-    said = [peer.standing for peer in state.peers]
+    standings = [peer.standing for peer in state.peers]
     if all(peer.was_new for peer in state.peers):
         called_by = Millis(state.started_at + rules.greet_ms)
-        state.mute_until = min(state.mute_until, max(state.now, called_by))
-    elif rules.counts_votes and None not in said:
-        longest = max(rules.lease_ms, *(standing.longest_lease_ms for standing in said if standing))
+        state.embargo_until = min(state.embargo_until, max(state.now, called_by))
+    elif rules.counts_votes and None not in standings:
+        longest = max(
+            rules.lease_ms, *(standing.longest_lease_ms for standing in standings if standing)
+        )
         until = Millis(state.started_at + promise_length(longest))
-        state.mute_until = min(state.mute_until, until)
+        state.embargo_until = min(state.embargo_until, until)
 
 
 def grant_refusal(
@@ -121,7 +125,7 @@ def grant_refusal(
         return VoteDenial.PROMISED
     if blocking_misfits(rules, state):
         return VoteDenial.INCOMPATIBLE
-    if is_mute(rules, state, now) or state.role is Role.PRE:
+    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:
         return VoteDenial.MUTE
     if not has_learned(rules, state, now):
         return VoteDenial.BLANK
@@ -174,14 +178,14 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
     state.patience_until = until
     record = state.record
     again = (record.promised_term, record.promised_to) == (asked.term, sender)
-    if again and longest == record.longest_lease_ms and not record.forgetful:
+    if again and longest == record.longest_lease_ms and not record.started_without_record:
         # Asked again: the promise is renewed. The same vote leaves if it is on disk by now.
         if state.durable >= state.promise_serial:
             state.do(vote)
         return
     remember(state, Leadership(asked.term, sender), asked.secret_hash)
     state.leader = state.wanted = state.stand_at = None
-    state.forgetful = False
+    state.started_without_record = False
     record = with_promise(record, state.promise, asked.secret_hash, longest)
     state.promise_serial = state.persist(replace(record, term=asked.term, vote=sender), vote)
 
@@ -200,11 +204,11 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
     at_once = written and state.durable >= state.promise_serial
     if at_once:
         state.do(ack)
-    if written and longest == record.longest_lease_ms and not record.forgetful:
+    if written and longest == record.longest_lease_ms and not record.started_without_record:
         if record.led < alive.term:  # We voted for it. The next winner must learn that it led.
             state.persist(replace(record, led=alive.term))
         return at_once
-    state.forgetful = False
+    state.started_without_record = False
     record = with_promise(record, state.promise, alive.secret_hash, longest)
     serial = state.persist(replace(record, led=max(record.led, alive.term)), ack)
     if not written:
@@ -220,7 +224,7 @@ def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: M
         promised_life=promise.life,
         promised_hash=secret_hash,
         longest_lease_ms=lease_ms,
-        forgetful=False,
+        started_without_record=False,
     )
 
 

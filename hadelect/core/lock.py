@@ -74,7 +74,7 @@ class Claim:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class FindClaim:
     """Which name has the lock? Answer: its Claim."""
 
 
@@ -112,7 +112,7 @@ class Remember:
     lock: str
 
 
-Request = Look | Rename | Read | Write | Touch | Remember
+Request = FindClaim | Rename | Read | Write | Touch | Remember
 Answered = tuple[Any, Millis]
 Answers = Generator[Request, Answered, tuple[Message, ...]]
 
@@ -195,7 +195,7 @@ class Lock:
         return answer
 
     def _look(self) -> Generator[Request, Answered, None]:
-        self._see((yield from self._ask(Look())))
+        self._see((yield from self._ask(FindClaim())))
 
     def _see(self, found: Claim) -> None:
         if found != self._seen:
@@ -247,8 +247,8 @@ class Lock:
                 break
             if (yield from self._hold(asked.term, asked.lease_ms, asked.sent_at)):
                 return (Vote(asked.term, asked.sent_at),)
-        said = Refused(asked.term, denial or VoteDenial.PROMISED, self._state())
-        return (said, *(yield from self._news(asked.config)))
+        refusal = Refused(asked.term, denial or VoteDenial.PROMISED, self._state())
+        return (refusal, *(yield from self._news(asked.config)))
 
     def _hold(
         self, term: Term, lease_ms: Millis, sent_at: Millis
@@ -315,8 +315,8 @@ class Lock:
             leader=claim.holder if is_held and not self._is_older else None,
             leader_heard_ms=Millis(self._now - self._seen_at if is_held else 0),
             known_term=claim.term,
-            blank=claim.term == NO_TERM,
-            mute=False,
+            never_saw_leader=claim.term == NO_TERM,
+            vote_embargoed=False,
             fit=False,
             unfit_because="a lock never leads",
             drained=False,

@@ -1,8 +1,8 @@
 """The core's entry points: `boot`, then `step` for every event, and `wake_at` for the next Tick.
 
-Law 1: A leader checks its authority before it handles an event.
-Law 2: Other timeouts act only on a Tick, so that waiting messages are handled first.
-Law 3: Same arguments, same answer: no clock, no random numbers, no I/O.
+1. A leader checks its authority before it handles an event.
+2. Other timeouts act only on a Tick, so that waiting messages are handled first.
+3. Same arguments, same answer: no clock, no random numbers, no I/O.
 """
 
 from typing import assert_never
@@ -39,7 +39,7 @@ from hadelect.core.events import (
     Received,
     Reloaded,
     ReplicaChanged,
-    ReplicationSaid,
+    ReplicationLogged,
     Restart,
     Retry,
     Shutdown,
@@ -47,7 +47,8 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.lease import remember, shorten_mute
+from hadelect.core.lease import remember, shorten_embargo
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -117,9 +118,9 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     holds. Any other says only to whom: the member then assumes its longest lease ever promised.
 
     Mode majority: a record that is not of the same boot may be a backup that lacks the last
-    promise. The member keeps the content, but is mute like a member without a record.
+    promise. The member keeps the content, but waits to vote like one without a record.
     """
-    record = replace(found or Record(forgetful=True), clean=False, serial=1)
+    record = replace(found or Record(started_without_record=True), clean=False, serial=1)
     record = replace(record, file_lease_ms=rules.lease_ms)
     own = rules
     if record.config is not None:
@@ -130,16 +131,16 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
     if rules.counts_votes and not same_boot:
-        record = replace(record, forgetful=True)
+        record = replace(record, started_without_record=True)
     # In mode lock the lock remembers for all.
-    forgetful = record.forgetful and not rules.uses_lock
-    # Only a clean record of this boot says for how long a forgetful member is still mute.
-    mute = forgetful and not (found and found.clean and same_boot)
+    started_without_record = record.started_without_record and not rules.uses_lock
+    # Only a clean record of this boot says for how long the vote embargo still lasts.
+    embargoed = started_without_record and not (found and found.clean and same_boot)
     alone = not rules.peers
     promised = promise_length(Millis(max(rules.lease_ms, record.longest_lease_ms)))
     listens = promised + rules.stagger_ms
     if alone:  # It may belong to a pool that it does not know: the members of that one call.
-        listens = min(listens, CALL_MS) if record.forgetful or own.peers else 0
+        listens = min(listens, CALL_MS) if record.started_without_record or own.peers else 0
     elif rules.holds:  # Others may know that its hold is over.
         listens = min(listens, CALL_MS)
     silence = promise_length(LONGEST_LEASE_MS) if majority else promised
@@ -151,10 +152,10 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         since=now,
         record=record,
         durable=0,
-        forgetful=forgetful and max(record.term, record.led) == NO_TERM,
-        mute_until=Millis(now + silence) if mute and not needs_nobody else LONG_AGO,
+        started_without_record=started_without_record and max(record.term, record.led) == NO_TERM,
+        embargo_until=Millis(now + silence) if embargoed and not needs_nobody else LONG_AGO,
         report_due=now,
-        # Wait until members that hear all others are not mute any more: earlier, nobody votes.
+        # Wait until members that hear all others may vote: earlier, nobody votes.
         patience_until=Millis(now + listens),
         peers=tuple(PeerView(name) for name in rules.peers),
         # A record of an unclean stop is on disk and already names the promise's holder.
@@ -166,15 +167,15 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     if found is not None:
         restore_promise(rules, state, found, same_boot=same_boot)
     pool_config.update_peers(own, state)
-    state.do(Emit(Role.PRE, state.term, "starts", Cause.BOOT), Persist(record))
+    state.do(Emit(Role.PRE, state.term, logged(Kind.STARTS), Cause.BOOT), Persist(record))
     return state.decision()
 
 
 def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: bool) -> None:
     """Restore the promise of the previous run."""
     exact = found.clean and same_boot
-    if exact and found.mute_until > state.now:
-        state.mute_until = found.mute_until
+    if exact and found.embargo_until > state.now:
+        state.embargo_until = found.embargo_until
     holder = found.promised_to
     if holder is None or holder == rules.me:
         return  # A promise to ourselves: our tree is verified dead before we leave PRE.
@@ -213,9 +214,7 @@ def hold_of(state: State) -> Hold | None:
 
 def handle(rules: Rules, state: Draft, event: Event) -> None:
     if state.leading and state.now >= state.leading.authority_until:
-        why = "its authority ran out: not enough members acked an Alive in time"
-        if rules.uses_lock:
-            why = "its authority ran out: it could not renew the lock in time"
+        why = logged(Kind.LOCK_RAN_OUT if rules.uses_lock else Kind.LEASE_RAN_OUT)
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
     dispatch(rules, state, event)
     mode.go_on(rules, state)
@@ -260,8 +259,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             controllee.on_ran(rules, state, event)
         case ReplicaChanged():
             controllee.on_replica(rules, state, event)
-        case ReplicationSaid():
-            state.tell(event.because, warning=event.warning)
+        case ReplicationLogged():
+            state.emit(logged(Kind.REPLICATION, message=event.because), warning=event.warning)
         case Persisted():
             on_persisted(rules, state, event)
         case PersistFailed():
@@ -300,30 +299,30 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     because, hello = refused.because, refused.hello
     if refused.sender not in rules.peers:
         if because:  # Otherwise only its Hello counted: `hear_config` has read it.
-            state.tell(happening(refused), warning=True)
+            state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=happening(refused))
         return
     view = state.peer(refused.sender)
-    news = refusal_to_tell(view, because, state.now)
+    news = is_refusal_news(view, because, state.now)
     if hello or not reaches(rules, view, state.now):  # Else a second process used its name.
         view = replace(view, refused_because=because, refused_at=state.now, misfit=hello)
     view = replace(view, lacks_state=refused.lacks_state)
     if news:
-        view = replace(view, told_refusal=because, told_refusal_at=state.now)
+        view = replace(view, logged_refusal=because, logged_refusal_at=state.now)
     state.update_peer(view)
     if news:
         words = happening(refused)
         if view in blocking_misfits(rules, state):
             words += f"; {said(reason(Topic.MISFIT, peer=refused.sender))}"
-        state.tell(words, warning=True)
+        state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=words)
     leader.on_misfit_leader(rules, state, refused)
     if hello and state.leading is None:
         mode.on_misfit(rules, state, hello)
 
 
-def refusal_to_tell(view: PeerView, because: str, now: Millis) -> bool:
+def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
     """Whether the reason is new. Two HADs with one name change it for ever, so limit the rate."""
-    changed = because != view.refused_because or because != view.told_refusal
-    return changed and now - view.told_refusal_at >= REFUSAL_QUIET_MS
+    changed = because != view.refused_because or because != view.logged_refusal
+    return changed and now - view.logged_refusal_at >= REFUSAL_QUIET_MS
 
 
 def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
@@ -364,7 +363,7 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             watch_for_copy(rules, state, standing)
         view, doubt = with_doubt(state, view, standing)
         state.update_peer(heard(view, state.now, standing))
-        shorten_mute(rules, state)
+        shorten_embargo(rules, state)
         voter.on_indirect_leader(rules, state, standing)
         leader.on_rival_leader(rules, state, sender, standing)
         state.do(*doubt)
@@ -401,8 +400,8 @@ def heard(view: PeerView, now: Millis, standing: PeerState | None = None) -> Pee
     view = replace(view, heard_at=now, gone=False, refused_because="", lacks_state="")
     if standing is None:
         return view
-    was_new = view.was_new or (standing.blank and standing.role is Role.PASSIVE)
-    return replace(view, standing=standing, said_at=now, was_new=was_new)
+    was_new = view.was_new or (standing.never_saw_leader and standing.role is Role.PASSIVE)
+    return replace(view, standing=standing, copy_reported_at=now, was_new=was_new)
 
 
 def after_restart(standing: PeerState) -> PeerState:
@@ -414,7 +413,9 @@ def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
     """A Vote also reports the voter's copy of the state."""
     if type(message) is not Vote or message.replica is None or view.standing is None:
         return view
-    return replace(view, standing=replace(view.standing, replica=message.replica), said_at=now)
+    return replace(
+        view, standing=replace(view.standing, replica=message.replica), copy_reported_at=now
+    )
 
 
 def peer_state_in(message: Message) -> PeerState | None:
@@ -492,10 +493,9 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
 def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
     carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
-        because = f"it was not scheduled for {late / 1000:.1f} s"
         state.started_at = state.now
         wait_again(state, Millis(state.now + longest_lease(rules, state)))
-        to_passive(rules, state, Cause.LOST_ELECTION, because)
+        to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.WAS_STALLED, stalled_ms=late))
         return
     extra = max(0, min(late, rules.lease_ms - state.stalled_ms))
     state.patience_until = Millis(state.patience_until + extra)
@@ -592,7 +592,7 @@ def could_lead(rules: Rules, state: State) -> bool:
     if state.durable < state.promise_serial:
         return False  # The disk may hang: then it could not even vote for itself.
     stopped = state.controllee.state is ControlleeState.STOPPED
-    return stopped and state.now >= state.mute_until and replica_gate.is_current(rules, state)
+    return stopped and state.now >= state.embargo_until and replica_gate.is_current(rules, state)
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
@@ -650,10 +650,10 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
 
 # --- Reload: a change of the configuration while the member runs ---
 #
-# 1. A reload never moves the leadership and never touches the controllee.
+# 1. A reload never moves the leadership and never touches the scheduler.
 # 2. Values sent or set before keep their meaning: the lease in an Alive or a VoteRequest, a
 #    deadline, a cooldown. Later values follow the new rules.
-# 3. The identity never changes: another pool, member list, arbitration or controllee is refused.
+# 3. The identity never changes: another pool, member list, arbitration or scheduler is refused.
 # 4. A hook or probe that runs ends under the old rules; the next one follows the new rules.
 
 
@@ -661,7 +661,10 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
     """Apply a reload. `rules` are the old ones; all later steps use the new ones."""
     new = reloaded.rules
     assert (new.me, new.identity) == (rules.me, rules.identity)
-    state.tell(reloaded.because, warning=reloaded.warning)
+    if reloaded.unchanged:
+        state.log(Kind.RELOADED_UNCHANGED, unchanged=reloaded.because)
+    else:
+        state.emit(logged(Kind.RELOADED, outcome=reloaded.because), warning=reloaded.warning)
     if new == rules:
         return
     state.report_due = state.now

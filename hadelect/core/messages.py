@@ -25,7 +25,7 @@ from hadelect.core.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class DeathProof:
-    """The secret of one leadership. It proves that the old controllee is dead."""
+    """The secret of one leadership. It proves that the old scheduler is dead."""
 
     term: Term
     leader: Name
@@ -34,7 +34,7 @@ class DeathProof:
 
 @dataclass(frozen=True, slots=True)
 class Controllee:
-    """The state of the sender's controllee, for status and for peers' decisions."""
+    """The state of the sender's scheduler, for status and for peers' decisions."""
 
     name: str = ""
     state: ControlleeState = ControlleeState.STOPPED
@@ -52,8 +52,8 @@ class PeerState:
     leader: Name | None  # The leader that it follows; itself if it leads.
     leader_heard_ms: Millis  # How long ago it heard that leader; 0 if it leads.
     known_term: Term  # The highest that it voted for, followed, led or heard of.
-    blank: bool  # The member never knew a leadership: it is new.
-    mute: bool  # Votes for nobody yet: it may have forgotten a promise.
+    never_saw_leader: bool  # The member never knew a leadership: it is new.
+    vote_embargoed: bool  # Votes for nobody yet: it may have forgotten a promise.
     fit: bool
     unfit_because: str
     drained: bool
@@ -64,7 +64,7 @@ class PeerState:
     longest_lease_ms: Millis = Millis(0)  # The longest that it counts on, or may have promised.
     config: ConfigId = NO_CONFIG  # Of the agreed configuration that it knows.
     drained_because: str = ""
-    unready_because: str = ""  # Why its controllee would be of no use yet.
+    unready_because: str = ""  # Why its scheduler would be of no use yet.
     other_mode: bool = False  # Its disk still has another mode than its file (mode.py).
     lock: str = ""  # Mode lock: names the lock that its leader uses; "" = not known.
 
@@ -182,7 +182,7 @@ class Withdraw:
 
 @dataclass(frozen=True, slots=True)
 class Resign:
-    """The leader's controllee is verified dead: voters are free, `successor` may stand at once."""
+    """The leader's scheduler is verified dead: voters are free, `successor` may stand at once."""
 
     proof: DeathProof  # With the secret "" (not known), only the leader itself is believed.
     successor: Name | None

@@ -12,6 +12,7 @@ Leaders of two modes need no common voter, so at most one mode may be confirmed 
 """
 
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind
 from hadelect.core.messages import Hello
 from hadelect.core.queries import mode_is_confirmed, mode_waits_for, reaches
 from hadelect.core.state import Draft
@@ -26,7 +27,7 @@ def go_on(rules: Rules, state: Draft) -> None:
     others = [peer for peer in state.peers if peer.name in rules.voters]
     if not mode_waits_for(rules, state):
         write(state, mode)
-        state.tell(f"all members have confirmed HAD_ARBITRATION = {mode}")
+        state.log(Kind.MODE_CONFIRMED, mode=mode)
     elif state.record.mode != NO_MODE and any(reaches(rules, peer, state.now) for peer in others):
         write(state, NO_MODE)
 

@@ -23,6 +23,7 @@ from hadelect.core.effects import Record, Send
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
 from hadelect.core.lease import agreed_lease, majority_until
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
 from hadelect.core.queries import (
     leader_lives,
@@ -69,7 +70,7 @@ def rules_in_force(own: Rules, state: State) -> Rules:
     guests: tuple[Name, ...] = ()
     if offer is not None:
         guests = offer.config.now.voters
-    elif state.forgetful or state.leader is None:
+    elif state.started_without_record or state.leader is None:
         guests = own.voters  # Those in the file may know a newer value, or lead already.
     return with_config(own, state.record.config, guests, expired=state.record.hold_expired)
 
@@ -205,7 +206,7 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     old = rules_in_force(own, state)
     if old.counts_votes and may_have_known_others(old, state):
         # As whoever starts without its last promise.
-        state.mute_until = Millis(state.started_at + promise_length(LONGEST_LEASE_MS))
+        state.embargo_until = Millis(state.started_at + promise_length(LONGEST_LEASE_MS))
     set_config(own, state, config)
     new = rules_in_force(own, state)
     # Who is removed may not hear the leader, and hears nobody else from now on.
@@ -213,14 +214,14 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
     if config.before is None and config.now != settings_of(old):
-        state.tell(f"{in_words(config)}, says {sender}")
+        state.log(Kind.CONFIG_LEARNED, peer=sender, **fields_of(config))
     if state.role is Role.LEADER and (new.counts_votes or new.never_leads):
-        why = "was removed from the pool" if new.never_leads else "has an outdated list"
-        change_role(new, state, Role.PASSIVE, Cause.SPLIT_BRAIN, f"it {why}: its controllee dies")
+        why = logged(Kind.REMOVED if new.never_leads else Kind.LIST_OUTDATED)
+        change_role(new, state, Role.PASSIVE, Cause.SPLIT_BRAIN, why)
         return
     keep_current_leader(old, new, state)
     if state.role is Role.ELECTION:
-        to_passive(new, state, Cause.LOST_ELECTION, "the pool has another configuration")
+        to_passive(new, state, Cause.LOST_ELECTION, logged(Kind.CONFIG_DIFFERS))
 
 
 def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
@@ -252,7 +253,11 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
     """
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
-    if sender in rules.voters or sender == LOCK or (in_file and (state.forgetful or none)):
+    if (
+        sender in rules.voters
+        or sender == LOCK
+        or (in_file and (state.started_without_record or none))
+    ):
         return True
     if rules.me not in config.now.voters:
         return False  # It may have left us long ago, and our file still names it.
@@ -265,7 +270,7 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
 
 def may_have_known_others(rules: Rules, state: State) -> bool:
     """Whether a member that needs nobody may have had others: its disk may be an older one."""
-    return (not rules.peers or rules.elects_itself) and state.record.forgetful
+    return (not rules.peers or rules.elects_itself) and state.record.started_without_record
 
 
 def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
@@ -318,6 +323,12 @@ def in_words(config: PoolConfig) -> str:
     way = " (the change is under way)" if config.before else ""
     hold = f"; {held(now.hold)}" if now.hold else ""
     return f"list {config.number}{way}: {names}; lease {now.lease_ms / 1000:g} s{hold}"
+
+
+def fields_of(config: PoolConfig) -> dict[str, str]:
+    """For a log event. `paused_on`: who keeps the scheduler in a pause; empty = there is none."""
+    hold = config.now.hold
+    return {"config": in_words(config), "paused_on": hold.holder if hold and hold.is_pause else ""}
 
 
 def tell_newer(state: Draft, sender: Name, standing: PeerState) -> None:
@@ -395,7 +406,7 @@ def on_change(rules: Rules, state: Draft, asked: ChangePool) -> None:
         return
     change = ConfigChange(settings, asked.because, asked.id, asked.force)
     state.leading = replace(leading, change=change)
-    state.tell(f"changes the members: {asked.because}")
+    state.log(Kind.CHANGES_MEMBERS, because=asked.because)
 
 
 def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
@@ -491,9 +502,9 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
     term = Term(next_own_term(rules, state, state.now) + FORCE_LEAP)
     forced = PoolConfig(term, config.number + 1, settings)
     impose(rules, state, forced)
-    said = f"{in_words(forced)}; gone for good: {' '.join(asked.lost)}"
-    state.tell(f"{said}: {asked.because}", warning=True)
-    state.answer(asked.id, said, ok=True)
+    lost = " ".join(asked.lost)
+    state.warn(Kind.CONFIG_FORCED, lost=lost, because=asked.because, **fields_of(forced))
+    state.answer(asked.id, f"{in_words(forced)}; gone for good: {lost}", ok=True)
 
 
 def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
@@ -594,8 +605,8 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
 
 def is_doubted(state: State, config: PoolConfig) -> bool:
     """Whether somebody has a newer value, which an earlier leader offered."""
-    said = [peer.standing.config for peer in state.peers if peer.standing]
-    return any(config.id < theirs and theirs[0] < state.term for theirs in said)
+    configs = [peer.standing.config for peer in state.peers if peer.standing]
+    return any(config.id < theirs and theirs[0] < state.term for theirs in configs)
 
 
 def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
@@ -654,7 +665,7 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
         state.record = replace(state.record, held_until=until)
     write_config(state)
     if is_done:
-        state.tell(in_words(config))
+        state.log(Kind.CONFIG_AGREED, **fields_of(config))
     if over and over.command:
         state.answer(over.command, over.failure or in_words(config), ok=not over.failure)
 
@@ -673,9 +684,9 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
-    """A new member that has just started is mute for a while: then nobody may count on it."""
-    mute = 0 if awaited(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
-    return Millis(offer.since + 2 * rules.lease_ms + mute)
+    """A new member that has just started may not vote yet: then nobody may count on it."""
+    embargo = 0 if awaited(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
+    return Millis(offer.since + 2 * rules.lease_ms + embargo)
 
 
 def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
@@ -689,7 +700,7 @@ def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
     if awaited(own, leading, offer):
         why += "; has `hadelect had` been started there?"
-    state.tell(why, warning=True)
+    state.warn(Kind.CHANGE_FAILED, failure=why)
     back = replace(leading.change, settings=config.now, failure=why)
     state.leading = replace(leading, change=back)
     make_offer(own, state, replace(config, term=offer.config.term, number=offer.config.number + 1))

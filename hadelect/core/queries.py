@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, PeerState
 from hadelect.core.state import LONG_AGO, PeerView, Promise, State
 from hadelect.core.text import Reason, Topic, because, force_without, held, hindrance, stranger
@@ -36,13 +37,13 @@ from hadelect.core.vocabulary import (
 
 # --- Which terms a member believes: a wrong number must not use up all terms ---
 #
-# Law 1: Proven terms always count: those in our own record, of the leadership that we lead or
-#        follow, and of the state on our disk. A leader is also believed about its own term.
-# Law 2: Terms that others claim to know count only within TERM_LEAP of the proven ones. No working
-#        member is so far behind, so a wrong number changes nothing, however often it is sent.
-# Law 3: We report only what we know ourselves, not what others claim to know.
-# Law 4: Disbelief weakens no promise: a record is always believed. A member that lost its record
-#        does not learn a term from a peer that it does not believe (`has_learned`).
+# 1. Proven terms always count: those in our own record, of the leadership that we lead or
+#    follow, and of the state on our disk. A leader is also believed about its own term.
+# 2. Terms that others claim to know count only within TERM_LEAP of the proven ones. No working
+#    member is so far behind, so a wrong number changes nothing, however often it is sent.
+# 3. We report only what we know ourselves, not what others claim to know.
+# 4. Disbelief weakens no promise: a record is always believed. A member that lost its record
+#    does not learn a term from a peer that it does not believe (`has_learned`).
 
 QUIET_MS = Millis(10_000)  # Minimum time between two log lines about one peer's wrong terms.
 
@@ -84,23 +85,22 @@ def known_term(state: State) -> Term:
     return believed(state, *named)
 
 
-def with_doubt(state: State, view: PeerView, said: PeerState) -> tuple[PeerView, tuple[Emit, ...]]:
+def with_doubt(
+    state: State, view: PeerView, standing: PeerState
+) -> tuple[PeerView, tuple[Emit, ...]]:
     """Log a peer's impossible term: the same one once, others at most every QUIET_MS."""
-    if credible(state, said.known_term) or state.now - view.told_refusal_at < QUIET_MS:
+    if credible(state, standing.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
         return view, ()
-    words = (
-        f"{view.name} says that it knows term {said.known_term}, which cannot be: not believed;"
-        " look after its HAD_STATE_DIR and its release"
-    )
-    if view.told_refusal == words:
+    event = logged(Kind.TERM_NOT_BELIEVED, peer=view.name, term=standing.known_term)
+    if view.logged_refusal == (words := str(event)):
         return view, ()
-    told = Emit(state.role, state.term, words, warning=True)
-    return replace(view, told_refusal=words, told_refusal_at=state.now), (told,)
+    warning = Emit(state.role, state.term, event, warning=True)
+    return replace(view, logged_refusal=words, logged_refusal_at=state.now), (warning,)
 
 
 # --- Misfits: peers that are alive but incompatible ---
 #
-# We exchange only Hellos with a misfit. It could run a controllee beside ours, and no vote or Alive
+# We exchange only Hellos with a misfit. It could run a scheduler beside ours, and no vote or Alive
 # would show that. So:
 # 1. Mode none: nobody stands or votes while a misfit leads or could be elected without us. Misfits
 #    in mode none need only each other; those in mode majority need a majority of the list.
@@ -141,7 +141,7 @@ def misfits_in_words(rules: Rules, state: State) -> str:
 
 
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
-    """Whether this misfit could have a controllee, or get one without us and without others."""
+    """Whether this misfit could have a scheduler, or get one without us and without others."""
     if misfit is None or misfit.identity == rules.identity:
         # A name used twice, or another protocol: its role is unknown.
         return not rules.counts_votes
@@ -229,8 +229,8 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
 
 def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """In PRE, a scheduler of the old mode may be left there."""
-    said = peer.standing
-    ready = said is not None and said.role is not Role.PRE and not said.other_mode
+    standing = peer.standing
+    ready = standing is not None and standing.role is not Role.PRE and not standing.other_mode
     return ready and reaches(rules, peer, now)
 
 
@@ -259,8 +259,8 @@ def mode_trouble(rules: Rules, state: State) -> str:
 
 # --- How old the copies of the state are now ---
 #
-# Law: While another member leads and writes, a copy grows older than its replication daemon
-#      reported. The leader's own copy, and any copy while nobody leads, is as old as reported.
+# While another member leads and writes, a copy grows older than its replication daemon
+# reported. The leader's own copy, and any copy while nobody leads, is as old as reported.
 #
 # A lag of 0 says that the copy equals the leader's files. The replication daemon reports at once
 # when that ends, so 0 stays 0 as long as such a report would reach us.
@@ -278,13 +278,13 @@ def copy_now(state: State, now: Millis) -> Replica | None:
 def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
     """A peer's copy, with its present age."""
     leads = state.leader == peer.name
-    since = now - peer.said_at
+    since = now - peer.copy_reported_at
     lease_ms = peer.standing.longest_lease_ms if peer.standing and not peer.gone else 0
     fresh = 2 * since < lease_ms  # It reports at least four times in a lease.
-    return aged(state, said_by(peer), since, leads=leads, fresh=fresh)
+    return aged(state, reported_copy(peer), since, leads=leads, fresh=fresh)
 
 
-def told_to_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
+def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
     """Omit unreachable replication daemons of members that we do not reach at all: every member
     sees that by itself. So a heartbeat stays short, however many machines are off.
     """
@@ -294,16 +294,16 @@ def told_to_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica
     return replace(replica, unreachable=still_there)
 
 
-def said_by(peer: PeerView) -> Replica | None:
+def reported_copy(peer: PeerView) -> Replica | None:
     return peer.standing.replica if peer.standing else None
 
 
 def aged(
-    state: State, said: Replica | None, since: int, *, leads: bool, fresh: bool
+    state: State, copy: Replica | None, since: int, *, leads: bool, fresh: bool
 ) -> Replica | None:
-    if said is None or leads or state.leader is None or (fresh and not said.lag_ms):
-        return said
-    return replace(said, lag_ms=Millis(said.lag_ms + max(0, since)))
+    if copy is None or leads or state.leader is None or (fresh and not copy.lag_ms):
+        return copy
+    return replace(copy, lag_ms=Millis(copy.lag_ms + max(0, since)))
 
 
 def lag_in_words(lag_seconds: float, length: str = "") -> str:
@@ -315,7 +315,7 @@ def lag_in_words(lag_seconds: float, length: str = "") -> str:
 
 # --- Which peers a member reaches, which are fit, which is next, why the member waits ---
 #
-# Law: Every question has one answer, given in one place.
+# Every question has one answer, given in one place.
 
 
 def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
@@ -360,21 +360,21 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
     """The lowest own term above all that this member knows, or believes of the peers that it
     reaches. Without a record, it counts every peer that it ever learned from.
     """
-    told = (
+    terms = (
         peer.standing.known_term
         for peer in state.peers
-        if peer.standing and (state.forgetful or reaches(rules, peer, now))
+        if peer.standing and (state.started_without_record or reaches(rules, peer, now))
     )
-    return next_term(believed(state, known_term(state), *told), rules.seat(rules.me))
+    return next_term(believed(state, known_term(state), *terms), rules.seat(rules.me))
 
 
-def is_mute(rules: Rules, state: State, now: Millis) -> bool:
+def is_vote_embargoed(rules: Rules, state: State, now: Millis) -> bool:
     """Whether neither its vote nor its ack counts."""
-    return now < state.mute_until or not mode_is_confirmed(rules, state)
+    return now < state.embargo_until or not mode_is_confirmed(rules, state)
 
 
 def is_idle(state: State) -> bool:
-    """Whether a leader runs nothing and is not about to: its controllee has ended in a pause."""
+    """Whether a leader runs nothing and is not about to: its scheduler has ended in a pause."""
     if state.leading is None or state.restart_at is not None or state.gate.run is not None:
         return False
     return state.controllee.state is ControlleeState.STOPPED
@@ -398,7 +398,7 @@ def unfit_because(rules: Rules, state: State) -> str:
     if fitness.state:
         return fitness.state
     if state.controllee.state is ControlleeState.STOP_FAILED:
-        return "stop_failed: its controllee cannot be killed"
+        return "stop_failed: its scheduler cannot be killed"
     if state.role is Role.PRE:
         return "not ready yet"
     if state.role is not Role.LEADER and not state.secret_hash:
@@ -462,8 +462,8 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield hindrance(Topic.ENDING)
     if state.controllee.state is not ControlleeState.STOPPED:
         yield hindrance(Topic.OWN_TREE)
-    if now < state.mute_until:
-        yield hindrance(Topic.MUTE, left_seconds=seconds(state.mute_until - now))
+    if now < state.embargo_until:
+        yield hindrance(Topic.MUTE, left_seconds=seconds(state.embargo_until - now))
     if state.role is not Role.ELECTION and state.durable < state.promise_serial:
         yield hindrance(Topic.DISK_BEHIND)
     promise = active_promise(state, now)
@@ -501,7 +501,7 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     as long as a member without memory would.
     """
     if rules.counts_votes:
-        if not (rules.elects_itself and state.record.forgetful):
+        if not (rules.elects_itself and state.record.started_without_record):
             return ""
         heard = [rules.me, *(peer.name for peer in state.peers if peer.standing)]
         silent = [name for name in rules.electors if name not in heard]
@@ -540,16 +540,18 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
     Mode majority: those of a majority of the others. If none of these ever knew a leadership, a
     majority including this member is enough, so that a new pool can start with a member down.
     """
-    if not state.forgetful:
+    if not state.started_without_record:
         return True
     if not rules.counts_votes:
         return all(peer.standing for peer in state.peers if reaches(rules, peer, now))
     voters = [peer for peer in state.peers if peer.name in rules.voters]  # Its file may name more.
-    told = [p for p in voters if p.standing and credible(state, p.standing.known_term)]
-    if len(told) >= len(voters) // 2 + 1:
+    informed = [p for p in voters if p.standing and credible(state, p.standing.known_term)]
+    if len(informed) >= len(voters) // 2 + 1:
         return True
-    names = [rules.me, *(peer.name for peer in told)]
-    return rules.has_majority(names) and all(p.standing.blank for p in told if p.standing)
+    names = [rules.me, *(peer.name for peer in informed)]
+    return rules.has_majority(names) and all(
+        p.standing.never_saw_leader for p in informed if p.standing
+    )
 
 
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
@@ -572,9 +574,9 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
     """How many more members may fail before nobody can lead. Mute voters do not count."""
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
-        mute = [p.name for p in state.peers if p.standing and p.standing.mute]
-        mute += [rules.me] if is_mute(rules, state, now) else []
-        voting = {rules.me, *reached(rules, state, now)}.difference(mute)
+        waiting = [p.name for p in state.peers if p.standing and p.standing.vote_embargoed]
+        waiting += [rules.me] if is_vote_embargoed(rules, state, now) else []
+        voting = {rules.me, *reached(rules, state, now)}.difference(waiting)
         left = min(left, len(voting.intersection(rules.electorates[0])) - rules.majority)
     return max(0, left)
 
@@ -586,10 +588,10 @@ def electors_heard(rules: Rules, state: State, now: Millis) -> int:
 
 
 def is_backed(rules: Rules, name: Name, standing: PeerState) -> bool:
-    """Whether a member hears enough others to be elected. A mute member has just started and has
+    """Whether a member hears enough others to be elected. Under embargo it is just started and has
     not yet said which peers it hears, so it counts.
     """
-    if not rules.counts_votes or standing.mute:
+    if not rules.counts_votes or standing.vote_embargoed:
         return True
     return rules.has_majority((name, *standing.hears))
 
@@ -604,7 +606,7 @@ Turn = tuple[bool, int]  # Who stands first: the lower.
 
 
 def own_turn(rules: Rules, state: State) -> Turn:
-    """Members whose controllee would be of no use yet come last, then HAD_LIST decides."""
+    """Members whose scheduler would be of no use yet come last, then HAD_LIST decides."""
     return (bool(state.fitness.unready), rules.position(rules.me))
 
 
@@ -624,12 +626,14 @@ def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) ->
 
 
 def senior_wakes(rules: Rules, state: State, now: Millis) -> bool:
-    """Whether to wait for a senior that is still mute, for a lease at most. So the first entry
+    """Whether to wait for a senior under a vote embargo, for a lease at most. So the first entry
     leads a new pool, even if it started a moment after the others.
     """
     mine = rules.position(rules.me)
     return now < state.patience_until + longest_lease(rules, state) and any(
-        rules.position(peer.name) < mine and peer.standing is not None and peer.standing.mute
+        rules.position(peer.name) < mine
+        and peer.standing is not None
+        and peer.standing.vote_embargoed
         for peer in candidates(rules, state, now)
     )
 
@@ -673,14 +677,14 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
             0 if leads or not live else now - max(state.heard_at, state.told_at)
         ),
         known_term=known_term(state),
-        blank=led_term(state) == NO_TERM,
-        mute=is_mute(rules, state, now),
+        never_saw_leader=led_term(state) == NO_TERM,
+        vote_embargoed=is_vote_embargoed(rules, state, now),
         fit=not unfit,
         unfit_because=unfit,
         drained=state.record.drained,
         hears=hears,
         controllee=state.controllee,
-        replica=told_to_peers(copy_now(state, now), hears),
+        replica=copy_for_peers(copy_now(state, now), hears),
         led=led_term(state),
         longest_lease_ms=longest_lease(rules, state),
         config=state.record.config.id if state.record.config else NO_CONFIG,

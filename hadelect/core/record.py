@@ -12,16 +12,16 @@ from typing import Any, assert_never
 from hadelect.core import member
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
-from hadelect.core.frozen import dataclass, is_frozen, names_of, replace
+from hadelect.core.frozen import dataclass, is_frozen, names_of, replace, stored_names
 from hadelect.core.state import Decision, State
 from hadelect.core.text import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
 
 # --- The codec: every frozen dataclass of the core as JSON, and back ---
 #
-# Law 1: Complete: every field is written; what is read back is equal.
-# Law 2: Strict: a missing, unknown or ill-typed field is an error that names its place.
-# Law 3: Generic: the types are enough; a new message or event needs no code here.
+# 1. Complete: every field is written; what is read back is equal.
+# 2. Strict: a missing, unknown or ill-typed field is an error that names its place.
+# 3. Generic: the types are enough; a new message or event needs no code here.
 #
 # If a type can be one of several dataclasses, {"is": NAME, ...} names the right one.
 
@@ -61,6 +61,8 @@ def codec_of(kind: Any) -> Codec:
     arguments = typing.get_args(kind)
     if typing.get_origin(kind) is tuple:
         return sequence(arguments)
+    if kind == int | str:
+        return Codec(lambda value: value, number_or_text)
     if isinstance(kind, types.UnionType) or typing.get_origin(kind) is typing.Union:
         return union(arguments)
     raise TypeError(f"no codec for {kind}")
@@ -73,6 +75,10 @@ def scalar(kind: type) -> Codec:
         return plain
 
     return Codec(lambda value: value, read)
+
+
+def number_or_text(plain: Any, where: str) -> Any:
+    return codec_of(str if isinstance(plain, str) else int).decode(plain, where)
 
 
 def enumerated(kind: type[Enum]) -> Codec:
@@ -110,12 +116,12 @@ def sequence(arguments: tuple[Any, ...]) -> Codec:
 
 def structured(kind: type) -> Codec:
     hints = typing.get_type_hints(kind)
-    names = names_of(kind)
-    codecs = [(name, codec_of(hints[name])) for name in names]
-    writers = [(name, codec.encode) for name, codec in codecs]
+    names = stored_names(kind)
+    codecs = [(key, name, codec_of(hints[name])) for key, name in names.items()]
+    writers = [(key, name, codec.encode) for key, name, codec in codecs]
 
     def write(value: Any) -> Any:
-        return {name: writer(getattr(value, name)) for name, writer in writers}
+        return {key: writer(getattr(value, name)) for key, name, writer in writers}
 
     def read(plain: Any, where: str) -> Any:
         if not isinstance(plain, Mapping):
@@ -123,7 +129,7 @@ def structured(kind: type) -> Codec:
         if odd := set(plain) ^ set(names):
             what = ", ".join(sorted(map(str, odd)))
             raise NotPlain(f"{where or kind.__name__}: missing or unknown here: {what}")
-        return kind(**{name: one.decode(plain[name], f"{where}.{name}") for name, one in codecs})
+        return kind(*[one.decode(plain[key], f"{where}.{key}") for key, _, one in codecs])
 
     return Codec(write, read)
 
@@ -168,12 +174,12 @@ def tagged(structures: dict[str, Any]) -> Codec:
 
 # --- The flight record: the events that a member's core received, in order, and its decisions ---
 #
-# Law 1: Every line is a value; only `encode_line` and `decode_line` know its format.
-# Law 2: A decision is kept as a digest of its effects. So a replay through the same core agrees
-#        line by line, or names the line where it does not.
-# Law 3: Each file can be replayed alone: it begins with a Beginning (a start) or a Snapshot.
-# Law 4: The record of another release is replayed as long as our core decides the same. From then
-#        on it is shown as recorded: our core cannot judge the decisions of another one.
+# 1. Every line is a value; only `encode_line` and `decode_line` know its format.
+# 2. A decision is kept as a digest of its effects. So a replay through the same core agrees
+#    line by line, or names the line where it does not.
+# 3. Each file can be replayed alone: it begins with a Beginning (a start) or a Snapshot.
+# 4. The record of another release is replayed as long as our core decides the same. From then
+#    on it is shown as recorded: our core cannot judge the decisions of another one.
 
 # The version of Head, and of what people read in other lines: `is`, `now`, `does`, `said` and the
 # event's kind. Raise it when one of these changes. All other values depend on the software that
@@ -240,18 +246,18 @@ class Foreign:
     said: tuple[str, ...] = ()
 
 
-Line = Head | Beginning | Snapshot | NewRules | Step
+RecordLine = Head | Beginning | Snapshot | NewRules | Step
 
 
 class NewerFormat(ValueError):
     """The file was written by a newer release, in a format that we cannot read."""
 
 
-def encode_line(line: Line) -> str:
-    return json.dumps(codec_of(Line).encode(line), separators=(",", ":"), ensure_ascii=False)
+def encode_line(line: RecordLine) -> str:
+    return json.dumps(codec_of(RecordLine).encode(line), separators=(",", ":"), ensure_ascii=False)
 
 
-def decode_line(text: str) -> Line | Foreign:
+def decode_line(text: str) -> RecordLine | Foreign:
     """Raises NotPlain (a ValueError), NewerFormat, or ValueError if the text is not JSON."""
     plain = json.loads(text)
     match plain:
@@ -261,7 +267,7 @@ def decode_line(text: str) -> Line | Foreign:
                 " install the release that wrote it"
             )
     try:
-        line: Line = decode(Line, plain)
+        line: RecordLine = decode(RecordLine, plain)
     except NotPlain as error:
         return _foreign(plain, error)
     return line
@@ -286,9 +292,9 @@ def _foreign(plain: Any, error: NotPlain) -> Foreign:
 def stepped(now: Millis, event: Event, effects: tuple[Effect, ...] | None) -> Step:
     if effects is None:
         return Step(now, event, None, "", ())
-    said = tuple(change(effect) for effect in effects if isinstance(effect, Emit))
+    lines = tuple(change(effect) for effect in effects if isinstance(effect, Emit))
     does = " ".join(public_name(type(effect)) for effect in effects)
-    return Step(now, event, digest(effects), does, said)
+    return Step(now, event, digest(effects), does, lines)
 
 
 def digest(effects: tuple[Effect, ...]) -> str:
@@ -305,7 +311,7 @@ def digest(effects: tuple[Effect, ...]) -> str:
 class Played:
     """A replayed line: today's decision, and how it differs from the record ("" = it does not)."""
 
-    line: Line | Foreign
+    line: RecordLine | Foreign
     now: Millis
     effects: tuple[Effect, ...] = ()
     difference: str = ""
@@ -318,7 +324,7 @@ class Replay:
     def __init__(
         self, core_step: Callable[..., Decision] = member.step, software: str | None = None
     ) -> None:
-        """`software`: our own. A difference in a record of other software is no error (law 4).
+        """`software`: our own. A difference in a record of other software is no error.
         None: every record counts as ours.
         """
         self._step = core_step
@@ -329,7 +335,7 @@ class Replay:
         self._rules: Rules | None = None
         self._state: State | None = None
 
-    def play(self, line: Line | Foreign) -> Played:
+    def play(self, line: RecordLine | Foreign) -> Played:
         """Replay a line. Raises ValueError if it cannot follow the lines before."""
         if self._is_ours or isinstance(line, Head):
             return self._decide(line)
@@ -354,12 +360,12 @@ class Replay:
         self._now = head.now
         return Played(head, head.now)
 
-    def _show(self, line: Line | Foreign) -> Played:
+    def _show(self, line: RecordLine | Foreign) -> Played:
         if isinstance(line, Beginning | Step | Foreign) and line.now is not None:
             self._now = line.now
         return Played(line, self._now, as_recorded=True)
 
-    def _decide(self, line: Line | Foreign) -> Played:
+    def _decide(self, line: RecordLine | Foreign) -> Played:
         match line:
             case Foreign():
                 raise ValueError(line.unknown)
@@ -406,11 +412,11 @@ class Replay:
         difference = ""
         if line.digest is not None and digest(decision.effects) != line.digest:
             today = stepped(line.now, line.event, decision.effects)
-            difference = f"recorded: {told(line)}; now: {told(today)}"
+            difference = f"recorded: {decision_in_words(line)}; now: {decision_in_words(today)}"
         return Played(line, line.now, decision.effects, difference)
 
 
-def told(line: Step) -> str:
+def decision_in_words(line: Step) -> str:
     """The decision in words, as far as the record keeps it."""
-    said = "".join(f" «{words}»" for words in line.said)
-    return f"{line.does or 'nothing'}{said}"
+    text = "".join(f" «{words}»" for words in line.said)
+    return f"{line.does or 'nothing'}{text}"

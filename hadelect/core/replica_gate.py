@@ -1,10 +1,10 @@
-"""Decides when a leader may start its controllee on the replicated state.
+"""Decides when a leader may start its scheduler on the replicated state.
 
 1. Elections never wait for versions of the state; the winner does. It starts on the newest state
    that it heard of, and fetches that first if another member holds it.
 2. Fast path: our copy is ready, and no peer that we hear has or knows a newer one: no delay.
-3. Before Resign, the controllee's writes are copied elsewhere, or the time for that is over.
-4. Only the replication daemon says whether a controllee may start on the live files. If it falls
+3. Before Resign, the scheduler's writes are copied elsewhere, or the time for that is over.
+4. Only the replication daemon says whether a scheduler may start on the live files. If it falls
    silent, its last word holds for a restart after a crash, but not after a pause.
 5. Without replication (`state.replica` is None), the functions here add nothing.
 """
@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from hadelect.core import commands
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind
 from hadelect.core.queries import (
     best_successor,
     candidates,
@@ -25,11 +26,11 @@ from hadelect.core.queries import (
     leader_lives,
     led_term,
     reaches,
-    said_by,
+    reported_copy,
     seconds,
     turn_of,
 )
-from hadelect.core.replication.events import Told
+from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.state import Draft, Gate, LeaderState, PeerView, ResignState, State
 from hadelect.core.versions import Replica, Version, conflicting, newer, newest
 from hadelect.core.vocabulary import (
@@ -49,7 +50,7 @@ UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 
 
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Start the controllee in the present leadership: at once, or when its state is ready."""
+    """Start the scheduler in the present leadership: at once, or when its state is ready."""
     mine, leading = state.replica, state.leading
     assert leading is not None
     if mine is None or may_start_at_once(rules, state, leading, mine):
@@ -57,7 +58,7 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
         return
     run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.gate = Gate(run, state.now)
-    state.tell(f"does not start yet: {waits_for(rules, state, mine)}")
+    state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
     state.do(run)
 
 
@@ -87,7 +88,7 @@ def heard_of_newer(rules: Rules, state: State) -> bool:
     """
     leading, mine = state.leading, state.replica
     assert leading is not None
-    wanted = mine and not leading.started and awaited(rules, state, mine)
+    wanted = mine and not leading.has_run and awaited(rules, state, mine)
     return bool(wanted and newer(wanted[0], leading.given_up))
 
 
@@ -122,18 +123,18 @@ def claims(
     rules: Rules, state: State, mine: Replica
 ) -> Iterator[tuple[Version | None, Name | None]]:
     """First the versions that peers hold, with the holder; then versions that are only known."""
-    heard = [(peer.name, said) for peer, said in replicas(rules, state)]
-    yield from ((said.version, name) for name, said in heard)
-    yield from ((said.known, None) for _, said in heard)
+    heard = [(peer.name, copy) for peer, copy in replicas(rules, state)]
+    yield from ((copy.version, name) for name, copy in heard)
+    yield from ((copy.known, None) for _, copy in heard)
     yield mine.known, None
 
 
 def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
     """The peers that we reach, with their reports about their copies."""
     for peer in state.peers:
-        said = said_by(peer)
-        if said is not None and reaches(rules, peer, state.now):
-            yield peer, said
+        copy = reported_copy(peer)
+        if copy is not None and reaches(rules, peer, state.now):
+            yield peer, copy
 
 
 def newest_heard(state: State) -> Version | None:
@@ -141,8 +142,8 @@ def newest_heard(state: State) -> Version | None:
 
     The last report of a peer that is gone counts, too: our daemon may never have received it.
     """
-    copies = [said for peer in state.peers if (said := said_by(peer))]
-    return newest(version for said in copies for version in (said.version, said.known))
+    copies = [copy for peer in state.peers if (copy := reported_copy(peer))]
+    return newest(version for copy in copies for version in (copy.version, copy.known))
 
 
 def led_before(state: State) -> Term:
@@ -150,19 +151,21 @@ def led_before(state: State) -> Term:
     return state.leading.after if state.leading else NO_TERM
 
 
-def told_of(rules: Rules, state: State) -> Told:
+def leader_update(rules: Rules, state: State) -> LeaderUpdate:
     """The part of the leadership that the replication daemon must know."""
     leading = state.leading
     if state.role is Role.LEADER and leading is not None:
         term, stopped = writes_under(rules, state), is_stopped(rules, state, leading)
         leaving = state.leaving is not None
-        return Told(state.leader, term, True, leading.started, stopped, state.since, leaving)
+        return LeaderUpdate(
+            state.leader, term, True, leading.started, stopped, state.since, leaving
+        )
     leads = leader_lives(state, state.now) or may_lead_on(rules, state)
-    return Told(state.leader if leads else None, last_led(state))
+    return LeaderUpdate(state.leader if leads else None, last_led(state))
 
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
-    """Whether the controllee has ended, and waits: in a pause, in a backoff, or for its state.
+    """Whether the scheduler has ended, and waits: in a pause, in a backoff, or for its state.
 
     A restart at once does not count: it must not wait for a version of the last writes.
     """
@@ -198,8 +201,8 @@ def writes_under(rules: Rules, state: State) -> Term:
 
 def last_led(state: State) -> Term:
     """The highest term that anybody led, according to us and every peer that we ever heard."""
-    told = [peer.standing.led for peer in state.peers if peer.standing]
-    return max(led_term(state), *(term for term in told if credible(state, term)), NO_TERM)
+    terms = [peer.standing.led for peer in state.peers if peer.standing]
+    return max(led_term(state), *(term for term in terms if credible(state, term)), NO_TERM)
 
 
 # --- While the start waits ---
@@ -251,14 +254,14 @@ def is_current(rules: Rules, state: State) -> bool:
     return state.replica is None or not too_old(rules, state, state.replica)
 
 
-def too_old(rules: Rules, state: State, said: Replica | None) -> bool:
+def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
     """Whether a copy would delay (or spoil) a planned move. If nobody has a copy, none would."""
-    if state.replica is None or said is None:
+    if state.replica is None or copy is None:
         return False
-    if said.version is None:
+    if copy.version is None:
         known = (state.replica, *(theirs for _, theirs in replicas(rules, state)))
         return any(one.version is not None for one in known)
-    return said.lag_ms > rules.max_lag_ms
+    return copy.lag_ms > rules.max_lag_ms
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:
@@ -267,9 +270,9 @@ def no_link(rules: Rules, state: State, name: Name | None) -> str:
     """
     if state.replica is None or name is None:
         return ""
-    theirs = said_by(state.peer(name))
-    said = [*state.replica.unreachable, *(theirs.unreachable if theirs else ())]
-    return next((because for other, because in said if other in {name, rules.me}), "")
+    theirs = reported_copy(state.peer(name))
+    troubles = [*state.replica.unreachable, *(theirs.unreachable if theirs else ())]
+    return next((because for other, because in troubles if other in {name, rules.me}), "")
 
 
 def successor(rules: Rules, state: State) -> Name | None:
@@ -279,7 +282,7 @@ def successor(rules: Rules, state: State) -> Name | None:
     fresh = (
         peer
         for peer in candidates(rules, state, state.now)
-        if not too_old(rules, state, said_by(peer)) and not no_link(rules, state, peer.name)
+        if not too_old(rules, state, reported_copy(peer)) and not no_link(rules, state, peer.name)
     )
     first = min(fresh, key=lambda peer: turn_of(rules, peer), default=None)
     return first.name if first else best_successor(rules, state, state.now)
@@ -293,14 +296,14 @@ def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
     """
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
-    held = [mine.version, *(said.version for _, said in copies)]
+    held = [mine.version, *(copy.version for _, copy in copies)]
     could = (
         peer.name
-        for peer, said in copies
+        for peer, copy in copies
         if peer.name in fit
-        and (said.ready or (mine.problem and said.version is not None))
-        and not said.problem
-        and not any(newer(version, said.version) for version in held)
+        and (copy.ready or (mine.problem and copy.version is not None))
+        and not copy.problem
+        and not any(newer(version, copy.version) for version in held)
     )
     return min(could, key=rules.position, default=None)
 
@@ -317,7 +320,7 @@ def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
             f"{to} would not get its last changes, the replication daemons of both cannot talk:"
             f" {because}; repair that, or lose the changes with --force"
         )
-    theirs = said_by(state.peer(to)) if to is not None else None
+    theirs = reported_copy(state.peer(to)) if to is not None else None
     if theirs is None or not too_old(rules, state, theirs):
         return ""
     if theirs.version is None:
@@ -332,7 +335,7 @@ def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
     mine, to = state.replica, to or successor(rules, state)
     if mine is None or state.leading is None or to not in rules.peers:
         return False
-    theirs = said_by(state.peer(to))
+    theirs = reported_copy(state.peer(to))
     broken = mine.problem or (theirs is not None and theirs.problem)
     return bool(broken or no_link(rules, state, to))
 
@@ -345,8 +348,8 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
     return f"{to} has {age(theirs)}: what {rules.identity.controllee} wrote since may be lost"
 
 
-def age(said: Replica) -> str:
+def age(copy: Replica) -> str:
     """A copy's age in words, like `7.42, 3.1 s behind`."""
-    if said.version is None:
+    if copy.version is None:
         return "none"
-    return f"{said.version}, {lag_in_words(seconds(said.lag_ms))}"
+    return f"{copy.version}, {lag_in_words(seconds(copy.lag_ms))}"

@@ -14,6 +14,7 @@ from hadelect.core.effects import Quit
 from hadelect.core.events import ControlleeChanged, DeathNotice, Drain, Handover, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.lease import proves, release
+from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
 from hadelect.core.queries import (
     active_promise,
@@ -21,11 +22,11 @@ from hadelect.core.queries import (
     is_backed,
     is_candidate_peer,
     leader_lives,
-    said_by,
+    reported_copy,
 )
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
-from hadelect.core.text import LONGEST_STORED_REASON, end_of, happening, held, shortened, stranger
+from hadelect.core.text import LONGEST_STORED_REASON, end_of, held, shortened, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
     PLANNED,
@@ -48,8 +49,10 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
         return
     state.leaving, state.restart_at = leaving, None
     replica_gate.cancel(state)
-    to = f", in favour of {leaving.successor}" if leaving.successor else ""
-    state.tell(f"stops its controllee{to}: {leaving.because}")
+    if leaving.successor:
+        state.log(Kind.RESIGNS_TO, successor=leaving.successor, because=leaving.because)
+    else:
+        state.log(Kind.RESIGNS, because=leaving.because)
     commands.stop(rules, state, leaving)
 
 
@@ -86,7 +89,8 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     state.leaving = None
     state.objected = True  # Do not object to a successor that has no secret and asks for pre-votes.
     state.hooks = replace(state.hooks, farewell=rules.me if planned else None)
-    change_role(rules, state, Role.PASSIVE, leaving.cause, leaving.because)
+    resigned = logged(Kind.RESIGNED, because=leaving.because)
+    change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     state.send(rules.peers, Resign(proof, leaving.successor, leaving.because, planned))
     if leaving.command:
         to = leaving.successor or "whoever is fit"
@@ -100,7 +104,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
-    if replica_gate.too_old(rules, state, said_by(view)):
+    if replica_gate.too_old(rules, state, reported_copy(view)):
         return
     if not replica_gate.no_link(rules, state, sender):
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
@@ -139,7 +143,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
         return stranger(asked.to)
     stuck = state.controllee.state is ControlleeState.STOP_FAILED
     if stuck and not asked.force:
-        return "the controllee cannot be killed (stop_failed); --force --reason moves all the same"
+        return "the scheduler cannot be killed (stop_failed); --force --reason moves all the same"
     if state.leaving and not (asked.force and stuck):
         return f"it is leaving already: {state.leaving.because}"
     if asked.to and not is_candidate_peer(rules, state.peer(asked.to), state.now):
@@ -171,7 +175,7 @@ def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
     state.persist(replace(state.record, drained=asked.drained, drained_because=why))
     state.report_due = state.now
     word = "drained" if asked.drained else "undrained"
-    state.tell(f"{word} by an operator: {asked.because}")
+    state.log(Kind.DRAINED if asked.drained else Kind.UNDRAINED, because=asked.because)
     if leaves and state.leaving is None:
         successor = replica_gate.successor(rules, state)
         leaving = ResignState(successor, Cause.HANDOVER, f"drained: {asked.because}", asked.id)
@@ -179,7 +183,9 @@ def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
         return
     state.answer(asked.id, f"{rules.me} is {word}", ok=True)
     if state.role is Role.ELECTION and asked.drained:
-        to_passive(rules, state, Cause.LOST_ELECTION, "drained")
+        to_passive(
+            rules, state, Cause.LOST_ELECTION, logged(Kind.MAY_NOT_STAND, obstacle="drained")
+        )
 
 
 def drain_refusal(rules: Rules, state: State) -> str:
@@ -200,7 +206,7 @@ def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
         successor = replica_gate.successor(rules, state)
         begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
     else:
-        to_passive(rules, state, Cause.SHUTDOWN, asked.because)
+        to_passive(rules, state, Cause.SHUTDOWN, logged(Kind.SHUTS_DOWN, signal=asked.because))
 
 
 def write_clean_record(rules: Rules, state: Draft) -> None:
@@ -213,7 +219,7 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
         promised_to=promise.leader if promise else None,
         promised_life=promise.life if promise else "",
         promised_until=promise.until if promise else Millis(0),
-        mute_until=Millis(max(0, state.mute_until)),
+        embargo_until=Millis(max(0, state.embargo_until)),
     )
     state.send(rules.peers, Goodbye("clean stop"))
     state.quit_serial = state.persist(record)
@@ -223,8 +229,7 @@ def quit_now(state: Draft, serial: int, because: str) -> None:
     if serial < state.quit_serial:
         return
     if because:
-        words = f"the last record was not written ({because}): mute or silent after the restart"
-        state.tell(words, warning=True)
+        state.warn(Kind.LAST_RECORD_FAILED, because=because)
     state.do(Quit(0))
 
 
@@ -237,10 +242,10 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     if proof.leader != sender and not proves(state, proof):
         return
     state.hooks = replace(state.hooks, farewell=proof.leader if word.planned else None)
-    because = f"{proof.leader} resigned from term {proof.term}: {word.because}"
+    why = logged(Kind.LEADER_RESIGNED, leader=proof.leader, term=proof.term, because=word.because)
     cause = Cause.HANDOVER if word.planned else Cause.RESIGN
     named = word.successor == rules.me
-    candidacy = replace(released_candidacy(cause, because, proof), named=named)
+    candidacy = replace(released_candidacy(cause, why, proof), named=named)
     delay = rules.successor_ms if word.successor and not named else Millis(0)
     on_proven_end(rules, state, candidacy, proof, delay)
 
@@ -252,15 +257,16 @@ def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
         return
     if proof.leader in rules.peers:
         state.update_peer(replace(state.peer(proof.leader), gone=True))
-    candidacy = released_candidacy(Cause.NOTICE, happening(notice), proof)
+    why = logged(Kind.LEADER_DIED, leader=proof.leader, term=proof.term)
+    candidacy = released_candidacy(Cause.NOTICE, why, proof)
     on_proven_end(rules, state, candidacy, proof, Millis(0))
 
 
-def released_candidacy(cause: Cause, because: str, proof: DeathProof) -> Candidacy:
+def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Candidacy:
     """The secret frees the voters at once: no pre-vote is needed."""
     if proof.secret:
-        return Candidacy(Phase.VOTE, cause, because, proof=proof)
-    return Candidacy(Phase.PREVOTE, cause, because, Leadership(proof.term, proof.leader))
+        return Candidacy(Phase.VOTE, cause, reason, proof=proof)
+    return Candidacy(Phase.PREVOTE, cause, reason, Leadership(proof.term, proof.leader))
 
 
 def on_proven_end(
@@ -275,7 +281,7 @@ def on_proven_end(
         return
     # A member that waits for a named successor must not object to it either.
     state.leader, state.objected = None, delay > 0
-    to_passive(rules, state, candidacy.cause, candidacy.because)
+    to_passive(rules, state, candidacy.cause, candidacy.reason)
     schedule(rules, state, candidacy, delay)
     if candidacy.named:
         state.stand_at = state.now

@@ -6,7 +6,8 @@
 """
 
 from hadelect.core import commands, replica_gate
-from hadelect.core.effects import Cancel, Emit, Stop
+from hadelect.core.effects import Cancel, Emit, EndLeadership
+from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Withdraw
 from hadelect.core.state import Draft, Gate, Phase
 from hadelect.core.vocabulary import Cause, Millis, Role, Rules
@@ -15,24 +16,24 @@ from hadelect.core.vocabulary import Cause, Millis, Role, Rules
 ALARMING = (Cause.LOST_AUTHORITY, Cause.SPLIT_BRAIN, Cause.UNFIT)
 
 
-def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, because: str) -> None:
+def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: LogEvent) -> None:
     was = state.role
     state.role, state.since = role, state.now
     if was is Role.LEADER and role is not Role.LEADER:
-        leave_leader(rules, state, because)
+        leave_leader(rules, state, str(event))
     if was is Role.ELECTION and role is not Role.ELECTION:
         if role is not Role.LEADER:
             withdraw(rules, state)
         state.candidacy = None
     alarms = was is Role.LEADER and cause in ALARMING
-    state.do(Emit(role, state.term, because, cause, was, warning=alarms))
+    state.do(Emit(role, state.term, event, cause, was, warning=alarms))
 
 
 def leave_leader(rules: Rules, state: Draft, because: str) -> None:
     leading = state.leading
     assert leading is not None
     if not leading.closed:
-        state.do(Stop(state.term, kill=True, because=because))
+        state.do(EndLeadership(state.term, kill=True, because=because))
         commands.mark_stopping(state)
         state.secret_hash = ""
     if leading.change and leading.change.command:
@@ -57,11 +58,11 @@ def withdraw(rules: Rules, state: Draft) -> None:
         state.do(Cancel(candidacy.fence_id))
 
 
-def to_passive(rules: Rules, state: Draft, cause: Cause, because: str) -> None:
+def to_passive(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
     """Go to PASSIVE, with nothing planned. A member in PASSIVE or PRE keeps its role."""
     state.wanted = state.stand_at = None
     if state.role not in (Role.PASSIVE, Role.PRE):
-        change_role(rules, state, Role.PASSIVE, cause, because)
+        change_role(rules, state, Role.PASSIVE, cause, event)
 
 
 def wait_again(state: Draft, until: Millis) -> None:

@@ -10,6 +10,7 @@ from typing import Self
 
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
 from hadelect.core.frozen import Frozen, astuple, dataclass, replace
+from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
 from hadelect.core.text import not_known
 from hadelect.core.versions import Replica, Version
@@ -39,7 +40,7 @@ class PeerView:
     heard_at: Millis = LONG_AGO  # Our own clock; LONG_AGO = not since our start.
     gone: bool = False  # It said Goodbye, or its supervisor reported it dead.
     standing: PeerState | None = None
-    said_at: Millis = LONG_AGO  # When it last reported its copy of the state.
+    copy_reported_at: Millis = LONG_AGO  # When it last reported its copy of the state.
     was_new: bool = False  # It said since our start that it stands by and never knew a leader.
     version: str = ""
     agrees: bool = True  # It can take an agreed configuration: see Hello.
@@ -48,8 +49,8 @@ class PeerView:
     refused_at: Millis = LONG_AGO  # When that was last seen.
     misfit: Hello | None = None  # The Hello that it sent then.
     lacks_state: str = ""  # See PeerRefused.
-    told_refusal: str = ""  # The last warning about it in the log.
-    told_refusal_at: Millis = LONG_AGO  # When that was logged.
+    logged_refusal: str = ""  # The last warning about it in the log.
+    logged_refusal_at: Millis = LONG_AGO  # When that was logged.
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +64,7 @@ class Promise:
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class KnownLeadership:
     """A leadership that we heard of, and the hash that its secret must match."""
 
     leadership: Leadership
@@ -84,7 +85,7 @@ class Candidacy:
 
     phase: Phase
     cause: Cause
-    because: str
+    reason: LogEvent
     silent: Leadership | None = None  # The leader that is not heard any more.
     proof: DeathProof | None = None  # Or the secret that freed its voters.
     named: bool = False  # That leader named us as its successor.
@@ -168,10 +169,11 @@ class LeaderState:
     longest_ms: Millis = Millis(0)  # The longest lease that our Alives announced.
     longest_until: Millis = LONG_AGO  # Until when we may count on `longest_ms`.
     deadline: Millis = LONG_AGO  # When SIGKILL for the process tree is due.
-    started: bool = False  # The supervisor was told to start the controllee.
+    started: bool = False  # The supervisor was told to start the scheduler.
+    has_run: bool = False  # One of its starts got past the exec.
     lacked: bool = False  # The last start found no state, and none has run since.
     must_prepare: bool = False  # Somebody may have changed the files: the next start asks first.
-    backs_off: bool = False  # The controllee has ended, and its next start was put off.
+    backs_off: bool = False  # The scheduler has ended, and its next start was put off.
     given_up: Version | None = None  # The last start was allowed without this newer version.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.
@@ -200,9 +202,9 @@ class Fitness:
 
     store: str = ""  # The state directory refuses our writes.
     store_retry_at: Millis = Millis(0)
-    program: str = ""  # This run has no controllee to start.
+    program: str = ""  # This run has no scheduler to start.
     leftover: str = ""  # A process of an earlier run is left.
-    foreign: str = ""  # The controllee's program runs here, and hadelect did not start it.
+    foreign: str = ""  # The scheduler's program runs here, and hadelect did not start it.
     unready: str = ""  # It would be of no use here yet. It may lead all the same, after others.
     controllee: str = ""  # Restart limit, failed exec, veto of HAD_PRE_START.
     state: str = ""  # It led, but could not get the newest state from another member.
@@ -218,13 +220,13 @@ class Hooks:
     waiting: tuple[Run, ...] = ()
     failed: tuple[CommandKind, int] | None = None  # The last one that failed; for metrics.
     undo: bool = False  # A start began, so HAD_POST_STOP is due.
-    told: Name | None = None  # The last leader that HAD_ON_LEADER_CHANGE was told of.
+    announced: Name | None = None  # The last leader that HAD_ON_LEADER_CHANGE was told of.
     farewell: Name | None = None  # The last leader that resigned, if that was planned.
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The health probe of the running controllee."""
+    """The health probe of the running scheduler."""
 
     due: Millis | None = None  # None = there is nothing to probe.
     id: int = 0  # The probe that runs; 0 = none.
@@ -232,7 +234,7 @@ class Check:
     grace_until: Millis = LONG_AGO
     failures: int = 0  # In a row.
     because: str = ""  # The last result, unless it was a success.
-    hung: str = ""  # Why the controllee is being ended; "" = it is not.
+    hung: str = ""  # Why the scheduler is being ended; "" = it is not.
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,8 +255,10 @@ class State(Frozen):
     since: Millis  # When this role began.
     record: Record  # As last sent to the disk.
     durable: int  # The newest record known to be on disk.
-    forgetful: bool  # Started without a record: must learn the others' terms before it votes.
-    mute_until: Millis
+    started_without_record: (
+        bool  # Started without a record: must learn the others' terms before it votes.
+    )
+    embargo_until: Millis
     report_due: Millis
     patience_until: Millis  # A leader that is silent until then is suspected dead.
     peers: tuple[PeerView, ...]
@@ -276,7 +280,7 @@ class State(Frozen):
     may_be_clone: bool = False  # So it has declined a configuration by which it needs no votes.
     lease_wish: LeaseWish | None = None
     leaderless: LeaderlessHold | None = None
-    known: tuple[Known, ...] = ()  # The newest leaderships that we heard of, newest last.
+    known: tuple[KnownLeadership, ...] = ()  # The newest leaderships that we heard of, newest last.
     released: tuple[Leadership, ...] = ()  # Proven over: their messages do not count any more.
     fenced: Leadership | None = None  # HAD_FENCE_COMMAND has said that it is over.
     stand_at: Millis | None = None  # When it is our turn to stand, or when to check again.
@@ -291,7 +295,7 @@ class State(Frozen):
     check: Check = Check()
     errand_serial: int = 0  # Numbers the commands of this run.
     restart_at: Millis | None = None
-    exits: tuple[Millis, ...] = ()  # When the controllee ended by itself within the window.
+    exits: tuple[Millis, ...] = ()  # When the scheduler ended by itself within the window.
     replica: Replica | None = None  # Our own copy of the state; None = nothing is replicated.
     replica_at: Millis = Millis(0)  # When the replication daemon reported `replica`.
     silent_when_ready: bool = False  # That daemon is silent, and its last word was "ready".
@@ -335,9 +339,15 @@ class Draft(State, frozen=False):
     def send(self, peers: Iterable[Name], message: Message) -> None:
         self.do(*[Send(peer, message) for peer in peers])
 
-    def tell(self, words: str, *, warning: bool = False) -> None:
-        """A line for log and history."""
-        self.do(Emit(self.role, self.term, words, warning=warning))
+    def emit(self, event: LogEvent, *, warning: bool = False) -> None:
+        """Write to log and history."""
+        self.do(Emit(self.role, self.term, event, warning=warning))
+
+    def log(self, kind: Kind, **fields: int | str) -> None:
+        self.emit(logged(kind, **fields))
+
+    def warn(self, kind: Kind, **fields: int | str) -> None:
+        self.emit(logged(kind, **fields), warning=True)
 
     def answer(self, command: int, text: str, *, ok: bool) -> None:
         self.do(Answer(command, ok, text))

@@ -2,7 +2,7 @@
 
 `explain` makes reasons, as values; this file turns them into sentences.
 
-Law: The names of topics and facts are a contract with users' scripts; they are only ever added.
+The names of topics and facts are a contract with users' scripts; they are only ever added.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,8 @@ from hadelect.core.effects import (
     ChangeTerm,
     Effect,
     Emit,
-    End,
+    EndLeadership,
+    EndRun,
     Extend,
     Persist,
     Quit,
@@ -23,7 +24,6 @@ from hadelect.core.effects import (
     Send,
     SendDatagram,
     Start,
-    Stop,
 )
 from hadelect.core.events import (
     ChangePool,
@@ -45,7 +45,7 @@ from hadelect.core.events import (
     Received,
     Reloaded,
     ReplicaChanged,
-    ReplicationSaid,
+    ReplicationLogged,
     Restart,
     Retry,
     Shutdown,
@@ -261,19 +261,19 @@ def happening(event: Event) -> str:
         case SupervisorReady():
             return "its supervisor is ready"
         case OrphanStillRunning(because):
-            return f"an earlier life is left: {because}"
+            return f"a process is left from the last run: {because}"
         case ForeignControllee(because):
-            return f"a controllee that hadelect did not start: {because or 'none any more'}"
+            return f"a scheduler that hadelect did not start: {because or 'none any more'}"
         case ReadinessChanged(because):
-            return f"whether its controllee would be of use here: {because or 'yes'}"
+            return f"whether its scheduler would be of use here: {because or 'yes'}"
         case ControlleeChanged(term, state):
             why = f": {event.because}" if event.because else ""
-            return f"its controllee of term {term} is {state.value}{why}"
+            return f"its scheduler of term {term} is {state.value}{why}"
         case CommandFinished(number, outcome, because):
-            return f"errand {number} is {outcome.value}: {because}"
+            return f"command {number} is {outcome.value}: {because}"
         case ReplicaChanged(replica):
             return f"its copy of the state is {replica.version}: {replica.problem or 'well'}"
-        case ReplicationSaid(because):
+        case ReplicationLogged(because):
             return f"its replication daemon says: {because}"
         case Persisted(serial):
             return f"record {serial} is on disk"
@@ -329,19 +329,19 @@ def line(effect: Effect) -> str:
         case Persist(record, _):
             return f"writes term {record.term}, promise to {record.promised_to or 'nobody'}"
         case Start(term, _):
-            return f"starts the controllee, term {term}"
+            return f"starts the scheduler, term {term}"
         case Extend(term, deadline):
             return f"extends term {term} to {deadline}"
-        case Stop(term, kill, because):
-            return f"{'kills' if kill else 'stops'} the controllee, term {term}: {because}"
+        case EndLeadership(term, kill, because):
+            return f"{'kills' if kill else 'stops'} the scheduler, term {term}: {because}"
         case ChangeTerm(term, to):
-            return f"its controllee of term {term} goes on as term {to}"
-        case End(term, because):
-            return f"ends the controllee, term {term} goes on: {because}"
+            return f"its scheduler of term {term} goes on as term {to}"
+        case EndRun(term, because):
+            return f"ends the scheduler, term {term} goes on: {because}"
         case Run(_, errand):
             return f"runs {errand.value}"
         case Cancel(number):
-            return f"kills its errand {number}"
+            return f"kills its command {number}"
         case Answer(_, ok, text):
             return f"answers {'yes' if ok else 'no'}: {text}"
         case Quit(code):
@@ -349,10 +349,14 @@ def line(effect: Effect) -> str:
     assert_never(effect)
 
 
-def change(told: Emit) -> str:
+def change(effect: Emit) -> str:
     """One line for people: `LEADER (was ELECTION), term 64: why`."""
-    was = f" (was {told.was.value})" if told.was and told.was is not told.role else ""
-    return f"{told.role.value}{was}, term {told.term}: {told.because}"
+    was = effect.was.value if effect.was else None
+    return f"{position(effect.role.value, was, effect.term)}: {effect.because}"
+
+
+def position(role: str, was: str | None, term: int) -> str:
+    return f"{role}{f' (was {was})' if was and was != role else ''}, term {term}"
 
 
 def promise_in_words(rules: Rules, left: int | None = None) -> str:
@@ -365,30 +369,30 @@ def promise_in_words(rules: Rules, left: int | None = None) -> str:
     if rules.identity.arbitration is Arbitration.NONE:
         return (
             "never two within one partition; each side of a partition leads"
-            f"{'' if left is None else f'; {_survives(left)} now'}"
+            f"{'' if left is None else f'; {survives(left)} now'}"
             f" (arbitration none, {voters} member{'' if voters == 1 else 's'})"
         )
     if rules.uses_lock:
         most = len(rules.identity.members) - 1
         return (
             "never two; the leader must reach the lock file:"
-            f" {_survives(most) if left is None else f'{_survives(left)} now'} (arbitration lock)"
+            f" {survives(most) if left is None else f'{survives(left)} now'} (arbitration lock)"
         )
     most = min(voters - rules.majority, len(rules.identity.members) - 1)
     return (
         f"never two; a majority of {rules.majority} of {voters} must be up:"
-        f" {_survives(most) if left is None else f'{_survives(left)} now'} (arbitration majority)"
+        f" {survives(most) if left is None else f'{survives(left)} now'} (arbitration majority)"
     )
 
 
-def _survives(failures: int) -> str:
+def survives(failures: int) -> str:
     return f"survives {failures or 'no'} failure{'' if failures == 1 else 's'}"
 
 
 def unfenced(rules: Rules) -> str:
     """The warning beside the guarantee, where no fence holds in every case."""
     return (
-        f"{rules.identity.controllee} would outlive a SIGKILL to hadelect's supervisor and init at"
+        f"{rules.identity.controllee} would outlive a SIGKILL to both supervisor processes at"
         " once: no PID namespace and no cgroup can be had here; run hadelect as root"
     )
 
@@ -404,13 +408,13 @@ def misfit(ours: Hello, theirs: Hello) -> str:
 
 def held(hold: Hold) -> str:
     """Who keeps the scheduler, while nobody else may lead."""
-    way = "paused" if hold.untouched else "high availability is disabled"
+    way = "paused" if hold.is_pause else "high availability is disabled"
     return f"{way}: {hold.holder} keeps the scheduler"
 
 
 def end_of(hold: Hold) -> str:
     """The command that ends it."""
-    return "hadelect resume" if hold.untouched else "hadelect enable"
+    return "hadelect resume" if hold.is_pause else "hadelect enable"
 
 
 LONGEST_REASON = 500  # Characters, in the history, …
@@ -423,6 +427,11 @@ def shortened(text: str, most: int) -> str:
         return text
     end = most // 3
     return f"{text[: most - end - 1]}…{text[-end:]}"
+
+
+def without_operator(reason: str, operator: str) -> str:
+    """An operator's reason ends with his name. Leave that out where it is shown beside it."""
+    return reason.removesuffix(f" ({operator})") if operator else reason
 
 
 def not_known(why: str) -> str:
@@ -478,11 +487,11 @@ REASONS: dict[Topic, str] = {
     Topic.UNFIT: "{because}",
     Topic.DRAINED: "drained until `hadelect undrain`: {because}",
     Topic.ENDING: "shutting down",
-    Topic.OWN_TREE: "its own controllee is not verified dead yet",
-    Topic.MUTE: "mute: after a first start, a reboot or a lost disk it may have promised silence to"
-    " a leader that it does not know",
+    Topic.OWN_TREE: "its own scheduler is not verified dead yet",
+    Topic.MUTE: "its vote does not count yet: after a first start, a reboot or a lost disk, a"
+    " leader that it has forgotten may still count on it",
     Topic.DISK_BEHIND: "its disk has not taken its last promise yet",
-    Topic.PROMISED: "promised silence to {leader} (term {term})",
+    Topic.PROMISED: "votes for no other member while {leader} leads (term {term})",
     Topic.TERMS_UNKNOWN: "it lost its memory and has not yet learned the others' terms",
     Topic.TERMS_SPENT: "no term above {term} is left; stop all members, remove election.record from"
     " each HAD_STATE_DIR, and start them",
@@ -500,7 +509,7 @@ REASONS: dict[Topic, str] = {
     Topic.ASKS: "asks all whether they would vote for it",
     Topic.ASKS_FOR_VOTES: "asks for votes in term {term}",
     Topic.OWN_VOTE_UNWRITTEN: "its own vote is not on its disk yet",
-    Topic.GRANTS: "has {count} of {needed} grants: {members}",
+    Topic.GRANTS: "has {count} of {needed} votes: {members}",
     Topic.REFUSAL: "{peer} refuses: {refusal}",
     Topic.MAJORITY_MISSING: "hears {count} of {voters} voters, itself included: too few, {needed}"
     " must agree",
@@ -518,7 +527,7 @@ REASONS: dict[Topic, str] = {
     Topic.PEER_COULD_NOT_LEAD: "{peer} could not lead: {because}",
     Topic.PEER_NOT_READY: "{peer} is not ready yet: {because}; others go first",
     Topic.TWO_LEADERS: "{count} members say that they lead: {members}",
-    Topic.AUTHORITY: "each heartbeat renews its lease; without one the controllee is killed"
+    Topic.AUTHORITY: "each heartbeat renews its lease; without one the scheduler is killed"
     " {margin_seconds:g} s before the lease ends",
     Topic.ACKS: "acked within the last lease by {members}: {count} with itself, {needed} needed",
     Topic.HAS_LOCK: "has the lock on the shared file system",
@@ -530,7 +539,7 @@ REASONS: dict[Topic, str] = {
     Topic.RESTARTS_AT: "{name} is started again here",
     Topic.STOP_FAILED: "stop_failed: {name} cannot be killed; nobody starts before it is dead",
     Topic.LEAVING: "is leaving in favour of {successor}: {because}",
-    Topic.HIGHER_TERM: "takes term {term} once it is on disk; the controllee is not touched",
+    Topic.HIGHER_TERM: "takes term {term} once it is on disk; the scheduler is not touched",
     Topic.SUCCESSOR: "if it fails, {successor} takes over: the most senior that could",
     Topic.NO_SUCCESSOR: "if it fails, nobody could take over",
     Topic.STATE: "its copy of the state is {version}, {behind}",
@@ -553,15 +562,15 @@ REASONS: dict[Topic, str] = {
 }
 
 
-def because(told: Reason) -> str:
+def because(one: Reason) -> str:
     """A reason in words, without the remaining time."""
-    return REASONS[told.topic].format(**dict(told.facts))
+    return REASONS[one.topic].format(**dict(one.facts))
 
 
-def explained(told: Reason) -> str:
+def explained(one: Reason) -> str:
     """A line of an explanation, with the remaining time."""
-    left = dict(told.facts).get("left_seconds")
-    return because(told) + ("" if left is None else f" ({left:.1f} s left)")
+    left = dict(one.facts).get("left_seconds")
+    return because(one) + ("" if left is None else f" ({left:.1f} s left)")
 
 
 CAUSES: dict[Cause, str] = {
@@ -578,15 +587,15 @@ CAUSES: dict[Cause, str] = {
     Cause.SPLIT_BRAIN: "two leaders met",
     Cause.LOST_ELECTION: "it did not win",
     Cause.FOLLOWS: "a leader was heard",
-    Cause.RESTART: "a local restart of the controllee",
+    Cause.RESTART: "a local restart of the scheduler",
 }
 
 REFUSALS: dict[VoteDenial, str] = {
     VoteDenial.LEADER_ALIVE: "it hears a live leader",
     VoteDenial.HIGHER_PRIORITY: "it is senior and could lead itself; it objects once",
-    VoteDenial.PROMISED: "it owes silence to another member, or its own controllee is not dead yet",
+    VoteDenial.PROMISED: "it is bound to another leader, or its own scheduler is not dead yet",
     VoteDenial.OLD_TERM: "it knows a higher term",
-    VoteDenial.MUTE: "it is mute after a first start, a reboot or a lost disk, or is starting",
+    VoteDenial.MUTE: "its vote does not count yet after a first start, a reboot or a lost disk",
     VoteDenial.BLANK: "it lost its memory and has not learned the others' terms",
     VoteDenial.NO_STORE: "its state directory does not take writes",
     VoteDenial.NOT_A_MEMBER: "it does not have this member in its HAD_LIST",

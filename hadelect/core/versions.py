@@ -1,13 +1,13 @@
-"""Versions of the controllee's state, and whether one contains another.
+"""Versions of the scheduler's state, and whether one contains another.
 
-Law 1: Only the leader of a term writes its versions, one after the other: they form one line.
-Law 2: The first version of a term names the versions that it was made from (`ends`). So a line
-       shows, without any history, whether it contains the last version of another line.
-Law 3: "Newer" does not mean "contains". If two lines have forked, the one with the higher term is
-       newer; the other one must be kept aside before it is replaced.
-Law 4: In mode none, a member that lost its store may lead a term again, and reuse its places. So a
-       line also names the stores that wrote it. If two stores wrote in one term, neither contains
-       what the other wrote.
+1. Only the leader of a term writes its versions, one after the other: they form one line.
+2. The first version of a term names the versions that it was made from (`ends`). So a line
+   shows, without any history, whether it contains the last version of another line.
+3. "Newer" does not mean "contains". If two lines have forked, the one with the higher term is
+   newer; the other one must be kept aside before it is replaced.
+4. In mode none, a member that lost its store may lead a term again, and reuse its places. So a
+   line also names the stores that wrote it. If two stores wrote in one term, neither contains
+   what the other wrote.
 
 A version that no scheduler made from the one before it is a break: a restored backup, a deleted
 state. It has its place in the line, but each member saves what it replaces (`continues`).
@@ -43,7 +43,7 @@ class Version:
         return f"{self.term}.{self.sequence}"
 
 
-class End(NamedTuple):
+class TermEnd(NamedTuple):
     """The last version of an earlier term that a line contains, and the store that wrote it."""
 
     term: Term
@@ -84,18 +84,18 @@ class Break:
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class Lineage:
     """A version and its origin: the last version of every earlier term, oldest first."""
 
     version: Version
-    ends: tuple[End, ...] = ()
+    ends: tuple[TermEnd, ...] = ()
     store: int = 0  # The store that wrote this version; as in End.
     last_break: Break | None = None  # Earlier releases neither send nor keep it.
 
     @property
-    def end(self) -> End:
+    def end(self) -> TermEnd:
         """The entry for this version in a later line."""
-        return End(self.version.term, self.version.sequence, self.store)
+        return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,15 +104,15 @@ class Replica:
 
     version: Version | None = None  # Installed; on a leader the last saved. None = never any.
     known: Version | None = None  # The newest that it ever heard of (on disk).
-    ready: bool = False  # As far as it knows, a controllee could start on the live files now.
+    ready: bool = False  # As far as it knows, a scheduler could start on the live files now.
     lag_ms: Millis = Millis(0)  # The age of its state: what a take-over now could lose.
-    problem: str = ""  # Why no controllee should start here; "" = it may.
+    problem: str = ""  # Why no scheduler should start here; "" = it may.
     led: Term = NO_TERM  # The last leadership that HAD had reported to the daemon by then.
     # Members whose replication daemons this one cannot talk to, and why. Earlier releases do not
     # report this.
     unreachable: tuple[tuple[Name, str], ...] = ()
     # What an operator must look at, each with its remedy. The pool is not OK while there is one,
-    # but unlike a problem it keeps no controllee from starting.
+    # but unlike a problem it keeps no scheduler from starting.
     warnings: tuple[str, ...] = ()
     fetched_percent: int | None = None  # Of a version that takes long to come; only to be shown.
 
@@ -133,7 +133,7 @@ def newest(versions: Iterable[Version | None]) -> Version | None:
     return found
 
 
-def contains(line: Line | None, older: Line | None) -> bool:
+def contains(line: Lineage | None, older: Lineage | None) -> bool:
     """Whether everything in `older` is in this line: it is the same version or an ancestor.
 
     None (no state) is contained in every line. Two versions at one place need equal digests.
@@ -147,21 +147,23 @@ def contains(line: Line | None, older: Line | None) -> bool:
     return any(within(older.end, end) for end in (*line.ends, line.end))
 
 
-def break_after(line: Line, older: Line) -> BreakCause | None:
+def break_after(line: Lineage, older: Lineage) -> BreakCause | None:
     """The cause of the line's last break, unless `older` has that break behind it, too."""
     last = line.last_break
     if last is None or last == older.last_break:
         return None
-    is_behind = any(within(End(last.term, last.sequence), end) for end in (*older.ends, older.end))
+    is_behind = any(
+        within(TermEnd(last.term, last.sequence), end) for end in (*older.ends, older.end)
+    )
     return None if is_behind else last.cause
 
 
-def continues(line: Line, older: Line | None) -> bool:
+def continues(line: Lineage, older: Lineage | None) -> bool:
     """Whether schedulers alone have made `line` of `older`, so that replacing it loses nothing."""
     return older is None or (contains(line, older) and break_after(line, older) is None)
 
 
-def within(one: End, end: End) -> bool:
+def within(one: TermEnd, end: TermEnd) -> bool:
     """Whether `one` lies on the way to `end`."""
     alike = one.store == end.store or 0 in {one.store, end.store}
     return alike and one.term == end.term and one.sequence <= end.sequence
@@ -174,26 +176,26 @@ def conflicting(one: Version | None, other: Version | None) -> bool:
     return one.place == other.place and one.digest != other.digest
 
 
-def continued(line: Line | None, term: Term, digest: str, store: int) -> Line:
+def continued(line: Lineage | None, term: Term, digest: str, store: int) -> Lineage:
     """The next version of `line`, written by this store under this term; the first one for None.
 
     Raises ValueError if the line was written under a higher term: terms never go back.
     """
     if line is None:
-        return Line(Version(term, 1, digest), store=store)
+        return Lineage(Version(term, 1, digest), store=store)
     last = line.version
     if term < last.term:
         raise ValueError(f"version {last} cannot be continued under the lower term {term}")
     sequence = last.sequence + 1 if term == last.term else 1
     same_writer = (last.term, line.store) == (term, store)
     ends = line.ends if same_writer else (*line.ends, line.end)[-ENDS_KEPT:]
-    return Line(Version(term, sequence, digest), ends, store, line.last_break)
+    return Lineage(Version(term, sequence, digest), ends, store, line.last_break)
 
 
-def as_break(line: Line, cause: BreakCause | None) -> Line:
+def as_break(line: Lineage, cause: BreakCause | None) -> Lineage:
     """The same version, marked as one that does not continue the one before; unchanged for None."""
     if cause is None:
         return line
-    return Line(
+    return Lineage(
         line.version, line.ends, line.store, Break(line.version.term, line.version.sequence, cause)
     )

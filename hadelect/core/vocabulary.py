@@ -1,7 +1,7 @@
 """The basic types of the core: names, times, terms, roles, causes and rules.
 
-Law 1: All times are whole milliseconds of the member's own CLOCK_BOOTTIME, rounded down.
-Law 2: A time of one host is never compared with a time of another.
+1. All times are whole milliseconds of the member's own CLOCK_BOOTTIME, rounded down.
+2. A time of one host is never compared with a time of another.
 """
 
 from collections.abc import Collection
@@ -31,7 +31,12 @@ _PUBLIC_NAMES = {
     "ChangeTerm": "Retitle",
     "CommandFinished": "Ran",
     "DeathNotice": "Released",
+    "EndLeadership": "Stop",
+    "EndRun": "End",
+    "OpenTerm": "Mark",
     "OrphanStillRunning": "LeftoverStuck",
+    "ReplicationLogged": "ReplicationSaid",
+    "Scan": "Look",
     "VoteRequest": "SendId",
 }
 
@@ -82,7 +87,7 @@ class Cause(Enum):
     SPLIT_BRAIN = "split_brain"
     LOST_ELECTION = "lost_election"
     FOLLOWS = "follows"  # A leader was heard.
-    RESTART = "restart"  # No role changed: the controllee ended by itself or hung.
+    RESTART = "restart"  # No role changed: the scheduler ended by itself or hung.
 
 
 PLANNED = (Cause.HANDOVER, Cause.PRIMARY, Cause.SHUTDOWN)
@@ -93,7 +98,7 @@ class CommandKind(Enum):
     a request to the replication daemon.
     """
 
-    CHECK = "CHECK"  # The health probe of the controllee.
+    CHECK = "CHECK"  # The health probe of the scheduler.
     PRE_START = "HAD_PRE_START"
     POST_START = "HAD_POST_START"
     PRE_STOP = "HAD_PRE_STOP"
@@ -101,7 +106,7 @@ class CommandKind(Enum):
     ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
     FENCE = "HAD_FENCE_COMMAND"
     PREPARE_STATE = "PREPARE_STATE"  # Put the newest state on the live files before a start.
-    FLUSH_STATE = "FLUSH_STATE"  # Copy all that the controllee wrote elsewhere before Resign.
+    FLUSH_STATE = "FLUSH_STATE"  # Copy all that the scheduler wrote elsewhere before Resign.
     COMPARE_STATE = "COMPARE_STATE"  # Before a planned stop: do what FLUSH_STATE need not wait for.
 
 
@@ -160,7 +165,7 @@ class Hold:
     """One member keeps the scheduler, and nobody else may lead: see hold.py."""
 
     holder: Name
-    untouched: bool  # `hadelect pause`: the scheduler is not restarted. Else `hadelect disable`.
+    is_pause: bool  # `hadelect pause`: the scheduler is not restarted. Else `hadelect disable`.
     because: str
     since: int  # Seconds since 1970. The core uses only the difference to `until`.
     until: int = 0  # When the holder itself ends it; 0 = when an operator does.
@@ -306,7 +311,7 @@ class Rules:
     @cached_property
     def paused(self) -> bool:
         """Whether the scheduler is left alone, whatever happens to it."""
-        return self.hold is not None and self.hold.untouched
+        return self.hold is not None and self.hold.is_pause
 
     @cached_property
     def is_voter(self) -> bool:

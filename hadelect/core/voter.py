@@ -4,6 +4,7 @@ from hadelect.core.candidate import start_vote_at_once
 from hadelect.core.effects import Send
 from hadelect.core.frozen import replace
 from hadelect.core.lease import grant, grant_refusal, promise_to_leader, proves, release, remember
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -19,7 +20,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries import (
     active_promise,
     credible,
-    is_mute,
+    is_vote_embargoed,
     leader_lives,
     obstacle,
     outranks,
@@ -55,7 +56,7 @@ def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None
     if objects and not put_off and state.role is not Role.ELECTION:
         # The Bully algorithm: a senior member answers by becoming a candidate itself.
         cause = Cause.SILENCE if state.term else Cause.COLD_START
-        start_vote_at_once(rules, state, cause, f"{sender} asks for votes and we are senior")
+        start_vote_at_once(rules, state, cause, logged(Kind.IS_SENIOR, candidate=sender))
 
 
 def may_object_to(rules: Rules, state: State, sender: Name) -> bool:
@@ -71,14 +72,14 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
         if rules.position(rules.me) < rules.position(sender):
             refuse(rules, state, sender, asked, VoteDenial.PROMISED)
             return
-        to_passive(rules, state, Cause.LOST_ELECTION, f"gives way to senior {sender}")
+        to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.GIVES_WAY, candidate=sender))
     note_candidate(state, sender, asked.proof)
     if refusal := grant_refusal(rules, state, sender, asked.proof) or outdated(
         state, sender, asked
     ):
         refuse(rules, state, sender, asked, refusal)
         return
-    to_passive(rules, state, Cause.LOST_ELECTION, f"votes for {sender}")
+    to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.VOTES, candidate=sender))
     grant(state, sender, asked)
 
 
@@ -188,14 +189,14 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     state.leader, state.term, state.lease_ms = sender, alive.term, alive.lease_ms
     state.heard_at, state.stalled_ms, state.objected = state.now, Millis(0), False
     wait_again(state, Millis(state.now + patience))
-    because = f"{sender} leads term {alive.term}"
+    event = logged(Kind.FOLLOWS, leader=sender, term=alive.term)
     if news and rules.uses_lock:  # The Report tells our side of the lock which one is the pool's.
         state.report_due = state.now
     if state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.FOLLOWS, because)
+        to_passive(rules, state, Cause.FOLLOWS, event)
     elif news:
-        state.tell(because)
-    if is_mute(rules, state, state.now):
+        state.emit(event)
+    if is_vote_embargoed(rules, state, state.now):
         # It may have voted for a later candidate and forgotten it: its ack must not count.
         answer_without_promise(rules, state, sender, alive)
         return

@@ -1,6 +1,6 @@
 """Judges the schedulers' journal: who ran when, did two run at once, how long did none run.
 
-Law: a journal is text, a verdict is a value. All times are nanoseconds of CLOCK_MONOTONIC as the
+A journal is text, a verdict is a value. All times are nanoseconds of CLOCK_MONOTONIC as the
 schedulers wrote them (one machine, one clock).
 """
 
@@ -103,14 +103,14 @@ def covered(spans: Iterable[tuple[Nanos, Nanos]]) -> Nanos:
     return total
 
 
-class Line(NamedTuple):
+class JournalLine(NamedTuple):
     at: Nanos
     member: str
     term: int
     pid: int
 
 
-def lines_of(text: str) -> list[Line]:
+def lines_of(text: str) -> list[JournalLine]:
     """The journal's lines; a last line without its newline is still being written and left out.
 
     Raises JournalError with the line's number.
@@ -119,10 +119,10 @@ def lines_of(text: str) -> list[Line]:
     return [_line(number, line) for number, line in enumerate(complete.splitlines(), start=1)]
 
 
-def _line(number: int, line: str) -> Line:
+def _line(number: int, line: str) -> JournalLine:
     try:
         at, term, pid, member = line.split(" ")
-        return Line(int(at), member, int(term), int(pid))
+        return JournalLine(int(at), member, int(term), int(pid))
     except ValueError:
         raise JournalError(f"journal line {number} is not 'ns term pid member': {line!r}") from None
 
@@ -151,7 +151,7 @@ def recent(path: Path) -> Verdict:
     return judge(text if size <= RECENT_BYTES else text.partition("\n")[2])
 
 
-def _gaps(lines: list[Line], runs: Mapping[tuple[str, int, int], Run]) -> Iterator[Gap]:
+def _gaps(lines: list[JournalLine], runs: Mapping[tuple[str, int, int], Run]) -> Iterator[Gap]:
     for line, then in pairwise(lines):
         before, after = runs[line[1:]], runs[then[1:]]
         # If two overlap, their lines alternate: that is no gap.
@@ -210,7 +210,7 @@ class Failover:
             return f"NOBODY took over from {self.struck}"
         where = self.gap.after.member
         place = where if self.gap.moved else f"{where} again"
-        return f"{place} after {milliseconds(self.gap.length)} without one, {self.released}"
+        return f"{place} after {milliseconds(self.gap.length)} without a scheduler, {self.released}"
 
     def as_dict(self) -> dict[str, Any]:
         return {
@@ -249,7 +249,7 @@ class Summary:
         gaps = [f.gap.length for f in self.failovers if f.gap is not None]
         happened = sum(failover.happened for failover in self.failovers)
         lines = [
-            f"{counted(len(self.failovers), 'blow')}, {counted(happened, 'failover')}"
+            f"{counted(len(self.failovers), 'fault')}, {counted(happened, 'failover')}"
             + (f"; median gap {milliseconds(round(median(gaps)))}" if gaps else "")
             + (f", longest {milliseconds(max(gaps))}" if gaps else "")
         ]

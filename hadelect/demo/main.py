@@ -1,6 +1,6 @@
 """`hadelect demo`: start a pool on loopback, hit each leader, measure every failover.
 
-Law: the demo only starts members, hits them and reads. Members find their leader by themselves, and
+The demo only starts members, hits them and reads. Members find their leader by themselves, and
 the result is counted from the journal that the schedulers write.
 """
 
@@ -56,7 +56,7 @@ ANSWER_SECONDS = 0.3  # A frozen member must not delay the rows of the others th
     metavar="SECONDS",
     default=3.0,
     show_default=True,
-    help="From one blow to the next, if all members are back by then.",
+    help="From one fault to the next, if all members are back by then.",
 )
 @click.option(
     "--for",

@@ -1,8 +1,8 @@
 """The pool of `hadelect demo`: members as a user would start them, and what is done to them.
 
-Law 1: everything started here is ended here, whatever happens: members by their own pids, their
-       leftovers by the name of the journal that only our schedulers write to.
-Law 2: a pid is signalled only if its process has just been identified.
+1. Everything started here is ended here, whatever happens: members by their own pids, their
+   leftovers by the name of the journal that only our schedulers write to.
+2. A pid is signalled only if its process has just been identified.
 """
 
 import asyncio
@@ -81,9 +81,9 @@ class Member:
 
     def cause(self, term: int) -> str:
         """What its history gives as the cause of its leadership of `term`; "" if nothing yet."""
-        for told in map(json.loads, excerpt(self.directory / FILE).lines):
-            if (told["term"], told["role"]) == (term, "LEADER"):
-                return str(told.get("cause") or "")
+        for entry in map(json.loads, excerpt(self.directory / FILE).lines):
+            if (entry["term"], entry["role"]) == (term, "LEADER"):
+                return str(entry.get("cause") or "")
         return ""
 
 
@@ -125,8 +125,8 @@ class DemoPool:
         for member in self.members:
             if not member.is_up():
                 assert member.process is not None
-                told = (member.directory / "stderr").read_text(errors="replace").splitlines()
-                last = told[-1] if told else "it said nothing"
+                output = (member.directory / "stderr").read_text(errors="replace").splitlines()
+                last = output[-1] if output else "it said nothing"
                 self.keep = True
                 raise Failure(
                     f"{member.name} ended with {member.process.returncode}: {last}"

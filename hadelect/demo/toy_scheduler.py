@@ -1,12 +1,12 @@
 """A toy scheduler: writes time, term, pid and member to a shared journal 100 times a second.
 
-Law: standard library only, and little of it: it starts in milliseconds, so that the journal shows
+Standard library only, and little of it: it starts in milliseconds, so that the journal shows
 the length of the failover and not of Python's imports. Each line is one O_APPEND write, so that two
 schedulers, should there ever be two, cannot mix their lines.
 
     CLOCK_MONOTONIC_ns term pid member
 
-Run it as a controllee: NEGOTIATOR = /usr/bin/python3,
+Run it as a scheduler: NEGOTIATOR = /usr/bin/python3,
 NEGOTIATOR_ARGS = -I -S toy_scheduler.py JOURNAL.
 """
 

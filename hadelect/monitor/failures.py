@@ -1,172 +1,26 @@
 """What the histories of all members show: failures of the high availability itself.
 
-Law 1: pure functions. All events of the time that is judged are judged anew at each run, so a
-       history that could only be read later changes the picture, not the rules.
-Law 2: what is not known is no failure: a scheduler runs until something shows that it does not.
-Law 3: an order of an operator, a clean stop and a restart are no failures.
+All milestones of the time in question are judged anew at each run. So a history that could only be
+read later changes the picture, not the rules.
 
-To add something that lasts until a member says that it is over, such as a pause: two kinds with
-their `PATTERNS`, a name in `What`, a row in `CONDITIONS`, one in docs/admin/monitor.md.
+What is not known is no failure: a scheduler runs until something shows that it does not. An order
+of an operator, a clean stop and a restart are no failures either.
+
+To add something that lasts until a member says that it is over: two marks in milestones.py, a name
+in `What`, a row in `CONDITIONS`, and one in the manual.
 """
 
-import re
 import zlib
 from bisect import bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from itertools import islice
-from typing import Any
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
-from hadelect.core.vocabulary import MAX_TERM, Cause, Role
-from hadelect.runtime.clock import seconds_of
-
-# --- What a line of a history means ---
-#
-# Law 1: roles and causes are read from the line's keys, which every release keeps. Only this file
-#        knows the texts, those of release 0.1.0 included; tests compare them with recorded traces.
-# Law 2: a line that says nothing about a failure gives no event.
-# Law 3: times are seconds since 1970 by this machine's clock: a member's clock is corrected by what
-#        it was ahead when its history was read.
-
-Facts = Mapping[str, str | None]
-LONGEST_TEXT = 4000  # Only against a faulty member: a reason with a program's output is shorter.
-LONGEST_NAME = 255
-RIVAL = re.compile(r"(?P<other>\S+) leads")
-
-
-class Kind(Enum):
-    # The member and its leadership.
-    STARTED = "started"
-    READY = "ready"  # Nothing of an earlier run is left.
-    LEADS = "leads"
-    LEFT = "left"  # It leads no more. `other`: the leader that it met.
-    NAMED = "named"  # A leader begins to resign and names its successor (`other`).
-    RIVAL = "rival"  # It met the leader `other`, and stays.
-    FOLLOWS = "follows"  # It hears the leader `other`.
-    LOST = "lost"  # It stands for election: the leader `other` was there until then.
-    # What the pool agreed on.
-    PAUSED = "paused"  # `other` keeps the scheduler.
-    UNPAUSED = "unpaused"  # The pool is not paused, or not any more.
-    GIVEN_UP = "given_up"  # An operator ended the wait for a dead holder, with --lost.
-    # The scheduler.
-    RUNS = "runs"
-    ENDED = "ended"
-    STUCK = "stuck"  # It cannot be killed.
-    PROBE_FAILED = "probe_failed"
-    PROBE_PASSED = "probe_passed"
-    # What stands beside it.
-    HOOK_FAILED = "hook_failed"  # `other` is the hook.
-    DISK_FAILED = "disk_failed"
-    DISK_WORKS = "disk_works"
-    STATE_BEHIND = "state_behind"  # Its copy of the replicated state.
-    STATE_WELL = "state_well"
-    STATE_LOST = "state_lost"  # The last changes may be nowhere else.
-
-
-@dataclass(frozen=True, slots=True)
-class Event:
-    at: float
-    member: str
-    kind: Kind
-    term: int
-    text: str = ""
-    cause: str = ""
-    other: str = ""
-    doubt: float = 0.0  # Seconds by which `at` may be wrong: its clock was corrected meanwhile.
-
-
-# The first that matches the whole text counts. `silence`: for how long nothing was heard before.
-PATTERNS = tuple(
-    (kind, re.compile(pattern, re.DOTALL))
-    for kind, pattern in (
-        (Kind.RUNS, r"\w+ runs(, pid \d+)?"),
-        (Kind.ENDED, r"\w+ ended: .*"),
-        (Kind.STUCK, r"stop_failed: .*"),
-        (Kind.NAMED, r"stops its controllee, in favour of (?P<other>\S+): .*"),
-        (Kind.FOLLOWS, r"(?P<other>\S+) leads (term |\(term )\d+.*"),
-        (Kind.LOST, r"no Alive from (?P<other>\S+) for (?P<silence>\d+\.\d) s"),
-        (Kind.LOST, r"no more word of (?P<other>\S+), which only others heard"),
-        (Kind.LOST, r"(?P<other>\S+) resigned from term \d+: .*"),
-        (Kind.LOST, r"death notice of (?P<other>\S+), term \d+"),
-        (Kind.PAUSED, r"list \d+[^;]*; lease \S+ s; paused: (?P<other>\S+) keeps .*"),
-        (Kind.UNPAUSED, r"list \d+[^;]*; lease .*"),
-        (Kind.UNPAUSED, r"the pause is over and .*"),
-        (Kind.GIVEN_UP, r"\S+ is gone, others may lead again: .*"),
-        (Kind.PROBE_FAILED, r"the probe of \w+ (failed|tells nothing): .*"),
-        (Kind.PROBE_FAILED, r"\w+ hangs: \d+ probes in a row failed .*"),
-        (Kind.PROBE_PASSED, r"\w+ is well again"),
-        (Kind.HOOK_FAILED, r"(?P<other>HAD_\w+) failed[: ].*"),
-        (Kind.DISK_FAILED, r"the state directory does not take writes: .*"),
-        (Kind.DISK_WORKS, r"the state directory takes writes again"),
-        (Kind.STATE_WELL, r"its copy of the state is well: .*"),
-        (Kind.STATE_BEHIND, r"its copy of the state cannot be kept up to date: .*"),
-        (Kind.STATE_BEHIND, r"the replication daemon does not answer.*"),
-        (Kind.STATE_BEHIND, r"the newest state cannot be had from .*"),
-        (Kind.STATE_BEHIND, r"the state is missing: .*"),
-        (Kind.STATE_BEHIND, r"its state, \S+, is of a later leadership than .*"),
-        (Kind.STATE_BEHIND, r"somebody writes to STATE_FILE here .*"),
-        (Kind.STATE_BEHIND, r"(state \S+ is out of reach, and )?\S+ here is too old.*"),
-        (Kind.STATE_BEHIND, r"\w+ is not started, its state is not ready: .*"),
-        (Kind.STATE_LOST, r"its last state may be nowhere else; .*"),
-    )
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Source:
-    """The member whose history was read, and its clock."""
-
-    member: str
-    now: float  # This machine's clock.
-    ahead: float = 0.0  # Seconds.
-    doubt: float = 0.0  # By how much `ahead` has changed since the last run.
-
-
-def event_of(entry: Mapping[str, Any], source: Source) -> Event | None:
-    """`entry` is a line that runtime.telemetry.history has checked."""
-    at = seconds_of(entry["time"])
-    if at is None:
-        return None
-    because, cause = entry["because"], entry.get("cause")
-    found = _kind_of(entry, because)
-    if found is None:
-        return None
-    kind, facts = found
-    return Event(
-        at=min(at - source.ahead, source.now) - float(facts.get("silence") or 0),
-        member=source.member,  # What a line claims does not count.
-        kind=kind,
-        term=max(0, min(entry["term"], MAX_TERM)),
-        text=because[:LONGEST_TEXT],
-        cause=cause if isinstance(cause, str) else "",
-        other=(facts.get("other") or "")[:LONGEST_NAME],
-        doubt=source.doubt,
-    )
-
-
-def _kind_of(
-    entry: Mapping[str, Any], because: str
-) -> tuple[Kind, Mapping[str, str | None]] | None:
-    role, was = entry["role"], entry.get("was")
-    if role == Role.PRE.value and entry.get("cause") == Cause.BOOT.value:
-        return Kind.STARTED, {}
-    if was == Role.PRE.value:
-        return Kind.READY, {}
-    met = entry.get("cause") == Cause.SPLIT_BRAIN.value and RIVAL.match(because)
-    if was == Role.LEADER.value != role:
-        return Kind.LEFT, met.groupdict() if met else {}
-    if role == Role.LEADER.value and met:
-        return Kind.RIVAL, met.groupdict()
-    if role == Role.LEADER.value and was not in (None, role):
-        return Kind.LEADS, {}
-    for kind, pattern in PATTERNS:
-        if match := pattern.fullmatch(because):
-            return kind, match.groupdict()
-    return None
-
+from hadelect.core.vocabulary import Cause
+from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
+from hadelect.runtime.telemetry.milestones import Mark, Milestone
 
 # --- All failures ---
 
@@ -175,7 +29,6 @@ GRACE = 1.0  # Seconds without a scheduler beyond the promised bound: hosts are 
 CLOCK_SLACK = 2.0  # Seconds that schedulers may overlap by their members' corrected clocks.
 CLOCKS_APART = 2.0  # Seconds between two members' clocks. Half of it ends the failure.
 MUTE = 15.0  # Seconds for which votes may not count after the start of a whole pool.
-SHORTEST_RUN = 1.0  # Seconds: a scheduler that ends sooner has failed to start.
 FLAPS = 3  # So many changes of the leader within an hour that nobody ordered.
 RELAPSE = 300.0  # Seconds: what fails again so soon has not been well.
 PAUSE_PATIENCE = 3600.0  # Seconds: a longer pause may have been forgotten.
@@ -241,10 +94,11 @@ class Limits:
     lag: float = 300.0  # Seconds that a copy of the state may be behind.
 
 
-def find(events: Iterable[Event], present: Present, limits: Limits) -> list[Failure]:
+def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
     """Every failure, the oldest first."""
-    ordered = without_repeats(sorted(events, key=lambda event: event.at))
-    runs = runs_of(ordered, present)
+    ordered = in_order(events)
+    answers = Answers(present.now, present.answered, present.running, present.last_seen)
+    runs = scheduler_runs(ordered, answers)
     found = [
         *no_scheduler(runs, ordered, present, limits),
         *two_schedulers(runs, ordered),
@@ -261,161 +115,17 @@ def find(events: Iterable[Event], present: Present, limits: Limits) -> list[Fail
     return merged(found, 0)
 
 
-def without_repeats(events: Sequence[Event]) -> list[Event]:
-    """A candidate that stands again gives the old reason with the old length of silence."""
-    lost: dict[str, str] = {}  # Candidate -> the leader that it lost.
-    found = []
-    for event in events:
-        if event.kind is Kind.LOST:
-            if lost.get(event.member) == event.other:
-                continue
-            lost[event.member] = event.other
-        elif event.kind in {Kind.FOLLOWS, Kind.LEADS, Kind.STARTED}:
-            lost.pop(event.member, None)
-        found.append(event)
-    return found
-
-
-# --- When schedulers ran ---
-#
-# A leader that crashed or was frozen does not write in time when its scheduler ended. Then the
-# others' word counts: a candidate writes until when it heard the leader.
-
-
-@dataclass(frozen=True, slots=True)
-class Run:
-    """One scheduler. `begin` is -inf if it ran before the first event of its member."""
-
-    member: str
-    term: int
-    begin: float
-    end: float
-    exact: bool = True  # Its own member said when it ended, or it runs.
-    doubt: float = 0.0
-    after: str = ""  # The member whose scheduler was proven dead before.
-    planned_end: bool = False  # By a clean stop of the member.
-    cold: bool = False  # It began without any leader before.
-    failed_start: bool = False  # It ended at once.
-
-
-PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
-ROUNDING = 0.1  # Seconds: a history gives a silence with one decimal.
-ENDS = (Kind.ENDED, Kind.LEFT, Kind.STARTED)
-
-
-def runs_of(events: Sequence[Event], present: Present) -> list[Run]:
-    by_member: dict[str, list[Event]] = defaultdict(list)
-    for event in events:
-        by_member[event.member].append(event)
-    runs = [run for name, own in by_member.items() for run in _runs(own, events, present)]
-    ends = {run.member: run.end for run in runs}
-    runs += _heard_of(events, by_member, present)
-    runs += [  # Its start was not read, or is older than what is kept.
-        Run(member, 0, since, present.now)
-        for member, since in present.running.items()
-        if since >= ends.get(member, 0)
-    ]
-    return sorted(runs, key=lambda run: run.begin)
-
-
-def _heard_of(
-    events: Sequence[Event], by_member: Mapping[str, Sequence[Event]], present: Present
-) -> Iterator[Run]:
-    """Leaderships that only the followers' histories show. Their schedulers may have run.
-
-    Example: cm2 leads for a minute and is switched off. That minute is no outage.
-    """
-    last_terms = {name: max(event.term for event in own) for name, own in by_member.items()}
-    for place, event in enumerate(events):
-        is_unread = event.other in present.missing and event.term > last_terms.get(event.other, 0)
-        if event.kind is not Kind.FOLLOWS or not is_unread:
-            continue
-        last_terms[event.other] = event.term
-        run = Run(event.other, event.term, event.at - ROUNDING, 0, exact=False, doubt=event.doubt)
-        later = (e for e in islice(events, place, None) if e.kind in {Kind.LEADS, Kind.FOLLOWS})
-        replaced = next((e.at for e in later if e.term > run.term), None)
-        heard = _heard_until(run, replaced or present.now, events)
-        seen = present.last_seen.get(run.member, present.now)
-        yield replace(run, end=heard or replaced or max(event.at, seen))
-
-
-def _runs(own: Sequence[Event], events: Sequence[Event], present: Present) -> Iterator[Run]:
-    """Those of one member. `own` are its events."""
-    run: Run | None = Run(own[0].member, 0, float("-inf"), 0)  # Perhaps: only an end shows it.
-    proven, cold = "", False
-    for event in own:
-        if event.kind is Kind.LOST:
-            proven = event.other if event.cause in PROVEN else ""
-        elif event.kind is Kind.LEADS:
-            cold = event.cause == Cause.COLD_START.value
-            run = None
-        elif event.kind is Kind.RUNS and (run is None or run.begin == float("-inf")):
-            run = Run(event.member, event.term, event.at, 0, doubt=event.doubt)
-            run = replace(run, after=proven, cold=cold)
-            proven, cold = "", False
-        elif event.kind in ENDS and run is not None:
-            if event.kind is not Kind.STARTED or run.begin > float("-inf"):
-                yield _ended(run, event, events)
-            run = None
-    if run is not None and run.begin > float("-inf"):
-        yield _open(run, events, present)
-
-
-def _ended(run: Run, by: Event, events: Sequence[Event]) -> Run:
-    run = replace(run, term=run.term or by.term, doubt=max(run.doubt, by.doubt), end=by.at)
-    killed = by.cause == Cause.LOST_AUTHORITY.value or "deadline" in by.text
-    late = killed and _was_overtaken(run, by, events)
-    if by.kind is not Kind.STARTED and not late:
-        failed = by.kind is Kind.ENDED and run.end - run.begin < SHORTEST_RUN
-        return replace(run, planned_end=by.cause == Cause.SHUTDOWN.value, failed_start=failed)
-    heard = _heard_until(run, by.at, events)
-    return replace(run, end=by.at if heard is None else heard, exact=False)
-
-
-def _was_overtaken(run: Run, by: Event, events: Sequence[Event]) -> bool:
-    """Another led already: the member was frozen, and wrote this only when it went on."""
-    return any(
-        event.kind is Kind.LEADS and event.term > run.term and run.begin < event.at < by.at
-        for event in events
-    )
-
-
-def _open(run: Run, events: Sequence[Event], present: Present) -> Run:
-    """It has not ended, as far as its member has said."""
-    if run.member in present.answered or run.member in present.running:
-        return replace(run, end=present.now)
-    heard = _heard_until(run, present.now, events)
-    if heard is not None:
-        return replace(run, end=heard, exact=False)
-    seen = present.last_seen.get(run.member, present.now)
-    gone = present.answered and not present.running
-    return replace(run, end=max(run.begin, seen) if gone else present.now, exact=False)
-
-
-def _heard_until(run: Run, limit: float, events: Sequence[Event]) -> float | None:
-    """When the other members last heard this leader. A candidate that hears it again was wrong."""
-    heard: dict[str, float] = {}
-    for event in events:
-        if event.other == run.member and run.begin < event.at <= limit:
-            if event.kind is Kind.LOST:
-                heard[event.member] = event.at
-            is_later = event.at > heard.get(event.member, 0) + ROUNDING
-            if event.kind is Kind.FOLLOWS and event.term <= run.term and is_later:
-                heard.pop(event.member, None)
-    return max(heard.values(), default=None)
-
-
 # --- The scheduler ---
 
 
 def no_scheduler(
-    runs: Sequence[Run], events: Sequence[Event], present: Present, limits: Limits
+    runs: Sequence[Span], events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
     """Longer than the promised bound. A failed start ends no gap; time in a pause is left out."""
-    lost = [e for e in events if e.kind is Kind.LOST and e.cause not in PROVEN]
+    lost = [e for e in events if e.kind is Mark.LOST and e.cause not in PROVEN]
     lost = [event for event in lost if not _led_without_scheduler(event, runs)]
     pauses = list(_pauses(events, present))
-    last: Run | None = None
+    last: Span | None = None
     for run in runs:
         last = _last_heard(last, lost, run.begin)
         if last is not None and not _pool_was_stopped(last, run, events):
@@ -429,21 +139,21 @@ def no_scheduler(
     yield from _none_now(_last_heard(last, lost, present.now), events, present, limits)
 
 
-def _led_without_scheduler(lost: Event, runs: Sequence[Run]) -> bool:
+def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
     """Whether the last start of this lost leader had failed: its Alives prove no scheduler."""
     place = bisect_right(runs, lost.at, key=lambda run: run.begin)
     last = runs[place - 1] if place else None
     return last is not None and last.failed_start and last.member == lost.other
 
 
-def _pauses(events: Sequence[Event], present: Present) -> Iterator[tuple[float, float]]:
+def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
     """The begin and the end of each pause. One whose end is not known hides no failure."""
-    pause: Event | None = None
+    pause: Milestone | None = None
     for event in events:
         if pause is None:
-            pause = event if event.kind is Kind.PAUSED else None
-        elif event.kind in {Kind.UNPAUSED, Kind.GIVEN_UP} or (
-            event.kind is Kind.LEADS and event.member != pause.other
+            pause = event if event.kind is Mark.PAUSED else None
+        elif event.kind in {Mark.UNPAUSED, Mark.GIVEN_UP} or (
+            event.kind is Mark.LEADS and event.member != pause.other
         ):
             yield pause.at, event.at
             pause = None
@@ -457,7 +167,7 @@ def _outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) ->
 
 
 def _none_now(
-    last: Run | None, events: Sequence[Event], present: Present, limits: Limits
+    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
     if present.running or not present.answered or _is_starting(last, events, present, limits):
         return
@@ -477,16 +187,16 @@ def _none_now(
 
 
 def _is_starting(
-    last: Run | None, events: Sequence[Event], present: Present, limits: Limits
+    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
     """The first start of a pool, or the next one after an operator stopped it."""
-    started = max((e.at for e in events if e.kind is Kind.STARTED), default=0.0)
-    soon = Run("", 0, present.now, present.now, cold=True)
+    started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
+    soon = Span("", 0, present.now, present.now, cold=True)
     planned = last is None or _pool_was_stopped(last, soon, events)
     return planned and present.now - started <= limits.bound + GRACE + MUTE
 
 
-def _last_heard(last: Run | None, lost: Sequence[Event], until: float) -> Run | None:
+def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
     """The leader that a candidate had heard before, if that is later: by the candidate's clock, as
     the start of its own scheduler.
     """
@@ -494,21 +204,21 @@ def _last_heard(last: Run | None, lost: Sequence[Event], until: float) -> Run | 
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
         return last
     event = lost[place - 1]
-    return Run(event.other, 0, event.at, event.at, doubt=event.doubt)
+    return Span(event.other, 0, event.at, event.at, doubt=event.doubt)
 
 
-def _pool_was_stopped(last: Run, run: Run, events: Sequence[Event]) -> bool:
+def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
     """Whether an operator stopped the whole pool: who says anything before the next scheduler has
     started again.
     """
     if not (last.planned_end and run.cold):
         return False
     between = [event for event in events if last.end < event.at <= run.begin]
-    started = {event.member for event in between if event.kind is Kind.STARTED}
+    started = {event.member for event in between if event.kind is Mark.STARTED}
     return {event.member for event in between} == started
 
 
-def _gap(last: Run, run: Run, seconds: float, limits: Limits) -> Failure:
+def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
     paused = " outside a pause" if seconds < run.begin - last.end else ""
     text = (
         f"no scheduler ran for {seconds:.0f} s{paused} (a failover may take"
@@ -518,7 +228,7 @@ def _gap(last: Run, run: Run, seconds: float, limits: Limits) -> Failure:
     return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
 
 
-def two_schedulers(runs: Sequence[Run], events: Sequence[Event]) -> list[Failure]:
+def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Failure]:
     """Clocks may be wrong by seconds. So a short overlap counts only if the two leaders met."""
     met = {
         frozenset((event.member, event.other))
@@ -539,7 +249,7 @@ def two_schedulers(runs: Sequence[Run], events: Sequence[Event]) -> list[Failure
     return merged(found, 60)
 
 
-def _follows(later: Run, earlier: Run, runs: Sequence[Run]) -> bool:
+def _follows(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
     """Whether each leader between them was proven dead before the next one began."""
     while later.after:
         before = (run for run in runs if run.member == later.after and run.term < later.term)
@@ -550,7 +260,7 @@ def _follows(later: Run, earlier: Run, runs: Sequence[Run]) -> bool:
     return False
 
 
-def _overlapping(runs: Sequence[Run]) -> Iterator[tuple[Run, Run]]:
+def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
     """Runs of two members; the first began first."""
     for place, one in enumerate(runs):
         for other in islice(runs, place + 1, None):
@@ -563,7 +273,7 @@ def _overlapping(runs: Sequence[Run]) -> Iterator[tuple[Run, Run]]:
 UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cause.RESIGN))
 
 
-def flapping(events: Sequence[Event], present: Present) -> Iterator[Failure]:
+def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
     """The leader changes again and again, and nobody ordered it."""
     changes = list(_unordered_changes(events))
     spans = [
@@ -580,35 +290,35 @@ def flapping(events: Sequence[Event], present: Present) -> Iterator[Failure]:
         yield lasting(replace(span, text=text), present.now, HOUR)
 
 
-def _unordered_changes(events: Sequence[Event]) -> Iterator[Event]:
+def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
     """The first leader after `resume --lost` or `enable --lost` was ordered."""
     ordered = False
     for event in events:
-        if event.kind is Kind.GIVEN_UP:
+        if event.kind is Mark.GIVEN_UP:
             ordered = True
-        elif event.kind is Kind.LEADS:
+        elif event.kind is Mark.LEADS:
             if event.cause in UNPLANNED and not ordered:
                 yield event
             ordered = False
 
 
-def handovers(events: Sequence[Event]) -> Iterator[Failure]:
+def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
     """Ordered moves that ended elsewhere, or not as planned."""
     for place, named in enumerate(events):
-        if named.kind is not Kind.NAMED:
+        if named.kind is not Mark.NAMED:
             continue
         later = [event for event in events[place + 1 :] if event.member == named.member]
-        left = next((e for e in later if e.kind in {Kind.LEFT, Kind.STARTED}), None)
+        left = next((e for e in later if e.kind in {Mark.LEFT, Mark.STARTED}), None)
         if left is None or left.cause in {Cause.SHUTDOWN.value, Cause.UNFIT.value}:
             continue
         what = f"{named.member} was to hand over to {named.other}"
         if left.cause not in {Cause.HANDOVER.value, Cause.PRIMARY.value}:
-            why = "its daemon ended" if left.kind is Kind.STARTED else left.text
+            why = "its daemon ended" if left.kind is Mark.STARTED else left.text
             text = f"{what} and lost its place before: {why}"
             yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
             continue
-        follows = (e for e in later if e.at >= left.at and e.kind in {Kind.FOLLOWS, Kind.LEADS})
-        heir = next((e.other if e.kind is Kind.FOLLOWS else e.member for e in follows), named.other)
+        follows = (e for e in later if e.at >= left.at and e.kind in {Mark.FOLLOWS, Mark.LEADS})
+        heir = next((e.other if e.kind is Mark.FOLLOWS else e.member for e in follows), named.other)
         if heir != named.other:
             text = f"{what}, but {heir} took over ({left.text})"
             yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
@@ -617,16 +327,16 @@ def handovers(events: Sequence[Event]) -> Iterator[Failure]:
 # --- One member ---
 
 
-def incidents(events: Sequence[Event]) -> list[Failure]:
+def incidents(events: Sequence[Milestone]) -> list[Failure]:
     """What happens at one moment. Within an hour, the same again is one failure."""
     found = []
     for event in events:
         text, subject = f"{event.member}: {event.text}", event.member
-        if event.kind is Kind.HOOK_FAILED:
+        if event.kind is Mark.HOOK_FAILED:
             what, subject = What.HOOK, f"{event.member} {event.other}"
-        elif event.kind is Kind.STATE_LOST:
+        elif event.kind is Mark.STATE_LOST:
             what = What.REPLICATION
-        elif event.kind is Kind.LEFT and event.cause == Cause.UNFIT.value:
+        elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
             what, text = What.UNFIT, f"{event.member} gave up its place as leader: {event.text}"
         else:
             continue
@@ -636,14 +346,14 @@ def incidents(events: Sequence[Event]) -> list[Failure]:
 
 # What begins and ends with an event of the same member; how long it must last.
 CONDITIONS = (
-    (What.STOP_FAILED, Kind.STUCK, (Kind.READY, Kind.RUNS, Kind.ENDED, Kind.LEFT), 0.0),
-    (What.PROBE, Kind.PROBE_FAILED, (Kind.PROBE_PASSED, Kind.RUNS, Kind.LEFT, Kind.STARTED), 0.0),
-    (What.DISK, Kind.DISK_FAILED, (Kind.DISK_WORKS, Kind.STARTED), 0.0),
-    (What.REPLICATION, Kind.STATE_BEHIND, (Kind.STATE_WELL, Kind.STARTED), STATE_PATIENCE),
+    (What.STOP_FAILED, Mark.STUCK, (Mark.READY, Mark.RUNS, Mark.ENDED, Mark.LEFT), 0.0),
+    (What.PROBE, Mark.PROBE_FAILED, (Mark.PROBE_PASSED, Mark.RUNS, Mark.LEFT, Mark.STARTED), 0.0),
+    (What.DISK, Mark.DISK_FAILED, (Mark.DISK_WORKS, Mark.STARTED), 0.0),
+    (What.REPLICATION, Mark.STATE_BEHIND, (Mark.STATE_WELL, Mark.STARTED), STATE_PATIENCE),
 )
 
 
-def conditions(events: Sequence[Event], present: Present) -> Iterator[Failure]:
+def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
     """What lasts until the member says that it is over."""
     for what, begins, ends, patience in CONDITIONS:
         since: dict[str, Failure] = {}

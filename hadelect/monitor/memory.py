@@ -1,11 +1,11 @@
 """What `hadelect monitor` remembers between two runs: what it has read, found and announced.
 
-Law 1: the file has the old content or the new one, whole. It is written after the announcement: a
-       run that is killed announces again rather than never.
-Law 2: it stays small. Events are kept for a day, longer only for a member whose history cannot be
-       read: its part may still come. Besides, the newest of each kind is kept, so that what lasts
-       is known.
-Law 3: a damaged file is set aside and named; what a newer release wrote is never written over.
+1. The file has the old content or the new one, whole. It is written after the announcement: a
+   run that is killed announces again rather than never.
+2. It stays small. Events are kept for a day, longer only for a member whose history cannot be
+   read: its part may still come. Besides, the newest of each kind is kept, so that what lasts
+   is known.
+3. A damaged file is set aside and named; what a newer release wrote is never written over.
 """
 
 import fcntl
@@ -20,9 +20,10 @@ from typing import Any
 import msgspec
 
 from hadelect.core.frozen import dataclass, replace
-from hadelect.monitor.failures import Event, Failure, What
+from hadelect.monitor.failures import Failure, What
 from hadelect.replication.disk import check_format
 from hadelect.replication.json_files import write
+from hadelect.runtime.telemetry.milestones import Milestone
 
 # The format of the file. The number rises when an existing key changes its meaning.
 FORMAT = 1
@@ -62,7 +63,7 @@ class Memory:
     looked_at: float = 0.0  # The time of the last run.
     format: int = FORMAT
     members: dict[str, Reading] = {}  # noqa: RUF012 - msgspec copies it.
-    events: tuple[Event, ...] = ()
+    events: tuple[Milestone, ...] = ()
     known: tuple[Known, ...] = ()
 
 
@@ -96,12 +97,12 @@ def load(path: Path) -> Memory | None:
     except FileNotFoundError:
         return None
     try:
-        said = msgspec.json.decode(data)
-        check_format(path, said, FORMAT)
-        if isinstance(said, dict):
-            said["events"] = _understood(said.get("events"), Event)
-            said["known"] = _understood(said.get("known"), Known)
-        return msgspec.convert(said, Memory)
+        document = msgspec.json.decode(data)
+        check_format(path, document, FORMAT)
+        if isinstance(document, dict):
+            document["events"] = _understood(document.get("events"), Milestone)
+            document["known"] = _understood(document.get("known"), Known)
+        return msgspec.convert(document, Memory)
     except (msgspec.DecodeError, RecursionError) as error:
         aside = path.with_name(f"{path.name}.damaged")
         path.replace(aside)
@@ -173,10 +174,10 @@ def _updated(old: Known, failure: Failure) -> Known:
     return replace(old, failure=replace(failure, begin=begin))
 
 
-def told(known: Iterable[Known], said: Sequence[Known]) -> tuple[Known, ...]:
-    """After `said` were announced."""
+def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:
+    """After `announced` were announced."""
     return tuple(
-        replace(one, told=True, told_end=one.failure.end is not None) if one in said else one
+        replace(one, told=True, told_end=one.failure.end is not None) if one in announced else one
         for one in known
     )
 

@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address")
+    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged")
     POOL_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -25,6 +25,8 @@ class StatusReply(_message.Message):
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
     SERVICE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_LEFT_FIELD_NUMBER: _ClassVar[int]
+    TAGGED_FIELD_NUMBER: _ClassVar[int]
     pool: str
     leader: str
     term: int
@@ -37,7 +39,31 @@ class StatusReply(_message.Message):
     paused: Hold
     replication: str
     service_address: str
-    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ...) -> None: ...
+    failures_left: int
+    tagged: _containers.RepeatedCompositeFieldContainer[TaggedWarning]
+    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ...) -> None: ...
+
+class TaggedWarning(_message.Message):
+    __slots__ = ("kind", "text", "member", "because")
+    class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        KIND_UNSPECIFIED: _ClassVar[TaggedWarning.Kind]
+        KIND_HOLD: _ClassVar[TaggedWarning.Kind]
+        KIND_NOBODY_FIT: _ClassVar[TaggedWarning.Kind]
+        KIND_UNREACHABLE: _ClassVar[TaggedWarning.Kind]
+    KIND_UNSPECIFIED: TaggedWarning.Kind
+    KIND_HOLD: TaggedWarning.Kind
+    KIND_NOBODY_FIT: TaggedWarning.Kind
+    KIND_UNREACHABLE: TaggedWarning.Kind
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    kind: TaggedWarning.Kind
+    text: str
+    member: str
+    because: str
+    def __init__(self, kind: _Optional[_Union[TaggedWarning.Kind, str]] = ..., text: _Optional[str] = ..., member: _Optional[str] = ..., because: _Optional[str] = ...) -> None: ...
 
 class Hold(_message.Message):
     __slots__ = ("holder", "untouched", "because", "since", "until", "asked_at")

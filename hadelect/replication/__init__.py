@@ -1,4 +1,4 @@
-"""The replication daemon: keeps a complete, current copy of the controllee's state on every member.
+"""The replication daemon: keeps a complete, current copy of the scheduler's state on every member.
 
 hadelect/core/replication decides which version is taken, fetched and installed. This package
 carries the decisions out.
@@ -25,7 +25,7 @@ carries the decisions out.
 Terms:
 
     root        one file or directory named in STATE_FILE
-    live files  the roots at their own paths, where the controllee uses them
+    live files  the roots at their own paths, where the scheduler uses them
     shadow      the second copy beside each root, in which the next version is built
     side        0 or 1: one is live, the other is the shadow, and a switch swaps them
     version     all roots at one instant, named TERM.SEQUENCE

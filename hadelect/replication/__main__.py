@@ -1,9 +1,9 @@
 """The process of `hadelect replication`: signals, priority, exit codes.
 
-Law 1: configuration errors stop the start with exit code 78. All are reported, one line each.
-Law 2: a bug ends this process at once with 70, and systemd restarts it. The disk is consistent at
-       every instant, and the leader does not change.
-Law 3: it yields the processor to HAD: lower priority, batch scheduling.
+1. Configuration errors stop the start with exit code 78. All are reported, one line each.
+2. A bug ends this process at once with 70, and systemd restarts it. The disk is consistent at
+   every instant, and the leader does not change.
+3. It yields the processor to HAD: lower priority, batch scheduling.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, p
 from hadelect.supervisor.linux import Notifier
 
 CONFIGURATION = 78  # EX_CONFIG
-TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a controllee runs.
+TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a scheduler runs.
 USAGE = 64  # EX_USAGE
 BUG = 70  # EX_SOFTWARE
 FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}

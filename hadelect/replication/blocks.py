@@ -43,8 +43,8 @@ from hadelect.replication.manifest import (
 #
 # Each block has a digest and a cheaper checksum ("sum"), which shows that it has not changed.
 #
-# Law: a sum is a 128-bit XXH3, keyed with a secret of this store. Sums are trusted only for blocks
-#      that this store has read. Blocks from another machine are checked by their BLAKE3 digest.
+# A sum is a 128-bit XXH3, keyed with a secret of this store. Sums are trusted only for blocks
+# that this store has read. Blocks from another machine are checked by their BLAKE3 digest.
 
 PIECE = 4 << 20  # Bytes read at once.
 STEP = 4 * BLOCK  # Bytes that fit into the processor's cache.
@@ -208,9 +208,9 @@ def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
 #
 # They are copied to a pack before the shadow that held them is written over.
 #
-# Law 1: the pack of version n holds what versions before n need; when none of them is kept any
-#        more, the whole file is deleted.
-# Law 2: a pack may hold up to MAX_WASTE bytes that no kept version needs; what is more is freed.
+# 1. The pack of version n holds what versions before n need; when none of them is kept any
+#    more, the whole file is deleted.
+# 2. A pack may hold up to MAX_WASTE bytes that no kept version needs; what is more is freed.
 
 MAX_WASTE = 16 << 20  # Bytes.
 DISK_PAGE = 4096  # Bytes that a block and its file take at least.
@@ -557,10 +557,10 @@ class BlockCache:
 
 # --- Large new files: a snapshot copies them while it reads them for the first time ---
 #
-# Law 1: the copy has no name until the version is made, so a crash leaves nothing behind. A file
-#        that changed meanwhile, or is read again, is copied as usual.
-# Law 2: a copy is begun only if there is space for it and for all kept versions. If a write fails
-#        anyway, the file is copied as usual.
+# 1. The copy has no name until the version is made, so a crash leaves nothing behind. A file
+#    that changed meanwhile, or is read again, is copied as usual.
+# 2. A copy is begun only if there is space for it and for all kept versions. If a write fails
+#    anyway, the file is copied as usual.
 
 EARLY_COPY_BYTES = PIECE  # Bytes. BlockCache keeps smaller files.
 MAX_EARLY_COPIES = 32  # Copies: each is an open file.

@@ -4,8 +4,8 @@ Versions have ascending local numbers. A row describes an entry, or 1024 blocks 
 valid from version `born` up to, not including, version `died`. So a new version touches only the
 rows that changed, and two versions can be compared by their numbers alone.
 
-Law 1: a committed transaction is on disk (synchronous=FULL); any other leaves no trace.
-Law 2: a row can die only in the newest version (`head`).
+1. A committed transaction is on disk (synchronous=FULL); any other leaves no trace.
+2. A row can die only in the newest version (`head`).
 """
 
 import json
@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from hadelect.core.frozen import dataclass
-from hadelect.core.versions import Break, End, Line, Version, break_cause
+from hadelect.core.versions import Break, Lineage, TermEnd, Version, break_cause
 from hadelect.core.vocabulary import Term
 from hadelect.replication import disk
 from hadelect.replication.disk import GoneError, NewerError, StoreError
@@ -109,7 +109,7 @@ class VersionRow:
     """A version of the catalog."""
 
     id: int
-    line: Line
+    line: Lineage
     taken_at: float
     entries: int
     size: int
@@ -331,7 +331,7 @@ class Catalog:
         entries, size = self.db.execute(query).fetchone() or (0, 0)
         return entries, size
 
-    def set_line(self, number: int, line: Line, entries: int, size: int) -> None:
+    def set_line(self, number: int, line: Lineage, entries: int, size: int) -> None:
         """Record the line and the size of a version."""
         version, last = line.version, line.last_break
         self.db.execute(
@@ -390,8 +390,8 @@ def _break_of(column: str | None) -> Break | None:
 @lru_cache(maxsize=256)  # Each piece of work lists the versions several times.
 def _version_row(row: tuple[Any, ...]) -> VersionRow:
     number, term, sequence, digest, ends, store, last_break, taken_at, entries, size = row
-    listed = tuple(End(*end) for end in json.loads(ends))
-    line = Line(Version(Term(term), sequence, digest), listed, store, _break_of(last_break))
+    listed = tuple(TermEnd(*end) for end in json.loads(ends))
+    line = Lineage(Version(Term(term), sequence, digest), listed, store, _break_of(last_break))
     return VersionRow(number, line, taken_at, entries, size)
 
 
@@ -752,7 +752,7 @@ class Draft:
                 return bytes(found[0])
         return None
 
-    def set_line(self, line: Line) -> None:
+    def set_line(self, line: Lineage) -> None:
         """Record the line of the finished draft."""
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"

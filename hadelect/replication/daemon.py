@@ -1,7 +1,7 @@
 """One replication daemon: startup checks, then all parts, started and stopped in order.
 
-Law: nothing here belongs to the process (signals and exit codes are in __main__.py), so that
-     several daemons can live in one process, as they do in tests.
+Nothing here belongs to the process (signals and exit codes are in __main__.py), so that
+several daemons can live in one process, as they do in tests.
 """
 
 import asyncio
@@ -114,9 +114,9 @@ def build_server(
 
 # --- Startup checks: what an operator must correct stops the start ---
 #
-# Law: all problems are reported at once, one line each, each with the remedy.
+# All problems are reported at once, one line each, each with the remedy.
 
-LOCK = "state.lock"  # In HAD_STATE_DIR; held while a controllee runs.
+LOCK = "state.lock"  # In HAD_STATE_DIR; held while a scheduler runs.
 DIRECTORY = "replication"  # The store's directory in HAD_STATE_DIR.
 
 
@@ -312,7 +312,7 @@ class Daemon:
         return SetupDeps(
             config=lambda: self.config,
             peers=lambda: self.driver.rules.peers,
-            leads=lambda: self.local.told.leads,
+            leads=lambda: self.local.update.leads,
             submit=self.driver.submit,
             warn=self._warn,
         )
@@ -466,13 +466,13 @@ class Daemon:
     def refused(self, because: str) -> None:
         self.metrics.refused(because)
 
-    def _follow(self, told: Members) -> None:
+    def _follow(self, agreed: Members) -> None:
         """HAD names the members that the pool has agreed on."""
-        old, seats = self.driver.rules, told.seats
-        members = tuple([Name(daemon.name) for daemon in told.daemons])
+        old, seats = self.driver.rules, agreed.seats
+        members = tuple([Name(daemon.name) for daemon in agreed.daemons])
         if old.me not in members:  # This one was removed: it has no peers.
             members, seats = (old.me,), (old.seat,)
-        self.book.move([daemon for daemon in told.daemons if daemon.name != old.me])
+        self.book.move([daemon for daemon in agreed.daemons if daemon.name != old.me])
         self.peers.follow(members)
         if members != old.members:
             self.note(f"the members are {' '.join(members)}")
@@ -566,7 +566,7 @@ class Daemon:
             return
         now = asyncio.get_running_loop().time
         view = HttpView(
-            leads=lambda: self.local.told.leads,
+            leads=lambda: self.local.update.leads,
             alive=lambda: now() - self._pulse_at < DEAD_AFTER,
             ready=lambda: self.driver.replica.ready,
             status=lambda: {"version": str(self.driver.replica.version or "")},

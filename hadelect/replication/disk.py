@@ -1,9 +1,9 @@
 """The disk: one function per system call that changes files, its thread, and its errors.
 
-Law 1: the store changes files only through these functions, and each calls `before` first. Tests
-       use that to kill the process at every step.
-Law 2: no symbolic link is followed below a root's own directory. Nothing is opened by a path of
-       several components (file_tree.py walks them one by one).
+1. The store changes files only through these functions, and each calls `before` first. Tests
+   use that to kill the process at every step.
+2. No symbolic link is followed below a root's own directory. Nothing is opened by a path of
+   several components (file_tree.py walks them one by one).
 """
 
 import asyncio
@@ -287,8 +287,8 @@ def open_directory(directory: int, name: bytes) -> int:
 
 # --- The disk thread: one piece of work after the other ---
 #
-# Law: the loop never waits for the disk. Long work (sending, receiving) comes in short pieces, so
-#      that no other work waits for all of it.
+# The loop never waits for the disk. Long work (sending, receiving) comes in short pieces, so
+# that no other work waits for all of it.
 
 T = TypeVar("T")
 
@@ -336,7 +336,7 @@ class EmptyStateError(StoreError):
 
 
 class LockedError(StoreError):
-    """A controllee runs (state.lock is held): nothing is installed under it."""
+    """A scheduler runs (state.lock is held): nothing is installed under it."""
 
 
 class GoneError(StoreError):

@@ -24,18 +24,18 @@ from hadelect.core.replication.events import (
     Fetching,
     Found,
     Installed,
-    Looked,
-    Marked,
     Restored,
     Saved,
+    Scanned,
     Snapped,
+    TermOpened,
     Tick,
     Warned,
 )
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Line, Replica, continued
-from hadelect.core.vocabulary import Millis, Term
+from hadelect.core.versions import Lineage, Replica, continued
+from hadelect.core.vocabulary import Millis, Term, public_name
 from hadelect.replication.disk import (
     EmptyStateError,
     GoneError,
@@ -62,7 +62,7 @@ from hadelect.runtime.clock import boottime_ms
 #
 # Nothing else touches the policy's state.
 #
-# Law: events are taken in the order they came; effects are carried out before the next event.
+# Events are taken in the order they came; effects are carried out before the next event.
 
 
 class Core(Protocol):
@@ -233,11 +233,11 @@ class Driver:
 
 # --- REPLICATION_SNAPSHOT_COMMAND: the scheduler writes out its state before a snapshot ---
 #
-# Law: it runs only while the controllee may run, and for at most COMMAND_TIMEOUT; then its process
-#      group is killed. Any exit code but 0 postpones the snapshot, while the controllee may run.
+# It runs only while the scheduler may run, and for at most COMMAND_TIMEOUT; then its process
+# group is killed. Any exit code but 0 postpones the snapshot, while the scheduler may run.
 
 COMMAND_TIMEOUT = 60.0  # Seconds.
-POLL_SECONDS = 0.1  # Seconds between two checks whether the controllee may still run.
+POLL_SECONDS = 0.1  # Seconds between two checks whether the scheduler may still run.
 KILL_LIMIT = 5.0  # Seconds to wait for a killed command.
 MAX_OUTPUT = 300  # Characters of its output that are reported.
 
@@ -248,7 +248,7 @@ class CommandFailed(Exception):
 
 class SnapshotCommand:
     def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
-        """`wanted`: whether the controllee may run; otherwise the command has no purpose."""
+        """`wanted`: whether the scheduler may run; otherwise the command has no purpose."""
         self._argv = argv
         self._wanted = wanted
 
@@ -292,7 +292,7 @@ class SnapshotCommand:
             raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
 
     async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
-        """Return early if the controllee may no longer run: a stop must not wait for this."""
+        """Return early if the scheduler may no longer run: a stop must not wait for this."""
         while self._wanted():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):
@@ -302,7 +302,7 @@ class SnapshotCommand:
 
 # --- Between two pieces of work: the shadow catches up with the live files ---
 #
-# Law: in short pieces, so that other work on the store waits for one of them at most.
+# In short pieces, so that other work on the store waits for one of them at most.
 
 SURVEY_SECONDS = 300.0  # Between two scans of the whole shadow.
 IDLE_SECONDS = 0.5  # Without work: a long scan will hardly delay any.
@@ -349,9 +349,9 @@ class CatchUpTask:
 
 # --- The work that the policy asks for: one piece at a time, each answered exactly once ---
 #
-# Law 1: every error is answered as a Failure, with its cause as text.
-# Law 2: only a transfer can be cancelled. Other work is finished once it has begun, so an answer
-#        always matches the disk.
+# 1. Every error is answered as a Failure, with its cause as text.
+# 2. Only a transfer can be cancelled. Other work is finished once it has begun, so an answer
+#    always matches the disk.
 
 Result = TypeVar("Result")
 PROGRESS_SECONDS = 1.0
@@ -442,7 +442,7 @@ class FileWork:
 
     async def _answer(self, effect: effects.Work) -> Event:
         began = asyncio.get_running_loop().time()
-        work, result = type(effect).__name__.lower(), "ok"
+        work, result = public_name(type(effect)).lower(), "ok"
         try:
             with store_errors("STATE_FILE"):
                 return await self._work(effect)
@@ -458,9 +458,9 @@ class FileWork:
 
     def _work(self, effect: effects.Work) -> Awaitable[Event]:
         match effect:
-            case effects.Look():
+            case effects.Scan():
                 return self._look(effect)
-            case effects.Mark():
+            case effects.OpenTerm():
                 return self._mark(effect)
             case effects.Snapshot():
                 return self._snapshot(effect)
@@ -473,17 +473,17 @@ class FileWork:
 
     # --- Pieces of work ---
 
-    async def _look(self, effect: effects.Look) -> Event:
+    async def _look(self, effect: effects.Scan) -> Event:
         store = self._tools.store
         self._tools.trigger.begin()
 
-        def look() -> Looked:
+        def look() -> Scanned:
             in_use, found = store.is_in_use(), store.look(exact=effect.exact)
-            in_use = in_use or store.is_in_use()  # The controllee may have started meanwhile.
+            in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
             missing = found.missing or ("all that the state held is gone" if found.empty else "")
             changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
             changed_ms = Millis(round(changed * 1000))
-            return Looked(
+            return Scanned(
                 effect.id, found.dirty, missing, in_use, found.other_directory, changed_ms
             )
 
@@ -491,10 +491,10 @@ class FileWork:
         self._warn(store.warnings)
         return looked
 
-    async def _mark(self, effect: effects.Mark) -> Event:
+    async def _mark(self, effect: effects.OpenTerm) -> Event:
         line_of = self._next(effect)
         marked = await self._tools.worker.do(lambda: self._tools.store.mark(line_of))
-        return Marked(effect.id, marked)
+        return TermOpened(effect.id, marked)
 
     async def _snapshot(self, effect: effects.Snapshot) -> Event:
         tools = self._tools
@@ -502,7 +502,7 @@ class FileWork:
         tools.trigger.begin()
         began = asyncio.get_running_loop().time()
 
-        def snapshot() -> tuple[bool, Line | None]:
+        def snapshot() -> tuple[bool, Lineage | None]:
             in_use = tools.store.is_in_use()
             if effect.last and not in_use:
                 return in_use, tools.store.last_snapshot(self._next(effect), unsaved=effect.unsaved)
@@ -554,7 +554,7 @@ class FileWork:
     async def _restore(self, effect: effects.Restore) -> Event:
         store, source = self._tools.store, effect.source
 
-        def restore() -> Line:
+        def restore() -> Lineage:
             if source is None:
                 return store.adopt(self._next(effect), unsaved=effect.unsaved)
             return store.restore(source, self._next(effect), unsaved=effect.unsaved)
@@ -575,7 +575,7 @@ class FileWork:
             self._tools.metrics.kept_aside()
         return tuple([Saved(copy.name, copy.because, copy.alarms) for copy in copies])
 
-    def _next(self, effect: effects.Mark | effects.Snapshot | effects.Restore) -> LineOf:
+    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._tools.store.number
         return lambda digest: continued(effect.onto, effect.term, digest, number)
 

@@ -1,8 +1,8 @@
 """Receives a version: first its entries (the manifest), then its blocks.
 
-Law 1: a manifest is used only if all of it matches the version's digest, and a block only if it
-       matches its digest in the manifest.
-Law 2: the live files are not changed. Their blocks are used only if they match the catalog.
+1. A manifest is used only if all of it matches the version's digest, and a block only if it
+   matches its digest in the manifest.
+2. The live files are not changed. Their blocks are used only if they match the catalog.
 """
 
 import os
@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
 from hadelect.replication.disk import StoreError, store_error
@@ -126,7 +126,7 @@ class IncomingVersion:
     """
 
     def __init__(
-        self, parts: StoreParts, line: Line, base: int | None, on_complete: Callable[[], None]
+        self, parts: StoreParts, line: Lineage, base: int | None, on_complete: Callable[[], None]
     ) -> None:
         """`base`: the number of the version that the changes are relative to; None: to nothing.
 

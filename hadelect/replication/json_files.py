@@ -19,7 +19,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.records import LagRecord, shifted
-from hadelect.core.versions import End, Version
+from hadelect.core.versions import TermEnd, Version
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.disk import NewerError, Worker, check_format
 from hadelect.runtime.clock import boottime_ms, wall_clock
@@ -27,10 +27,10 @@ from hadelect.supervisor.linux import boot_id
 
 # --- One file ---
 #
-# Law 1: the loop never waits for the disk; newer content replaces content that still waits.
-# Law 2: the file has the old content or the new one, whole; what cannot be read counts as absent,
-#        and that is reported.
-# Law 3: what a newer release wrote is never written over.
+# 1. The loop never waits for the disk; newer content replaces content that still waits.
+# 2. The file has the old content or the new one, whole; what cannot be read counts as absent,
+#    and that is reported.
+# 3. What a newer release wrote is never written over.
 
 
 # Of both files. A file without `format` has format 1; later formats are objects with that key. New
@@ -97,8 +97,8 @@ def write(path: Path, content: Any) -> None:
 
 # --- replication.note: what the policy must know after a restart ---
 #
-# Law: the copy keeps ageing while no daemon runs. Across a reboot the wall clock measures that; if
-#      it went backwards, the age is unknown.
+# The copy keeps ageing while no daemon runs. Across a reboot the wall clock measures that; if
+# it went backwards, the age is unknown.
 
 NOTE_FILE = "replication.note"
 NOTHING = Note(None, UNKNOWN_MS)
@@ -154,16 +154,16 @@ def take_note(content: Any) -> Note:
     if content.get("lag") is None or since_ms < 0:  # Earlier releases noted only the age.
         return note
     lag = shifted(msgspec.convert(content["lag"], LagRecord), -since_ms)
-    return replace(note, lag=lag, lag_of=msgspec.convert(content["lag_of"], End | None))
+    return replace(note, lag=lag, lag_of=msgspec.convert(content["lag_of"], TermEnd | None))
 
 
 # --- replication.unsaid: messages for people that no HAD was there to receive ---
 #
 # They are kept for the log and history of the next HAD.
 #
-# Law 1: they outlive this process: HADs are stopped for a restore, and hosts with them, perhaps.
-# Law 2: if there are too many, the oldest are dropped. Our own log has all of them.
-# Law 3: they never prevent a start: a file that a newer release wrote is renamed.
+# 1. They outlive this process: HADs are stopped for a restore, and hosts with them, perhaps.
+# 2. If there are too many, the oldest are dropped. Our own log has all of them.
+# 3. They never prevent a start: a file that a newer release wrote is renamed.
 
 UNSENT_FILE = "replication.unsaid"
 MAX_UNSENT = 50

@@ -1,9 +1,9 @@
 """The connection with the HAD of this member: one stream over the Unix socket, opened by HAD.
 
-Law 1: HAD gets a message at least every second; after three without one it counts us as dead.
-Law 2: a new stream replaces the old one: HAD was restarted.
-Law 3: the last report is repeated on every new stream; answers go to the stream that asked.
-Law 4: messages for operators wait until a HAD is connected.
+1. HAD gets a message at least every second; after three without one it counts us as dead.
+2. A new stream replaces the old one: HAD was restarted.
+3. The last report is repeated on every new stream; answers go to the stream that asked.
+4. Messages for operators wait until a HAD is connected.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 
 from hadelect.core.replication import effects
-from hadelect.core.replication.events import Event, Flush, HadGone, Prepare, Told, Unwanted
+from hadelect.core.replication.events import Event, Flush, HadGone, LeaderUpdate, Prepare, Unwanted
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
@@ -56,7 +56,7 @@ class LocalHad:
         self._unsent = unsent
         self._current: HadStream | None = None
         self._replica: Replica | None = None
-        self.told = Told(None)
+        self.update = LeaderUpdate(None)
         self._flushing = False
         self.note: Callable[[str], None] = lambda _: None
         self.compare: Callable[[Callable[[], None]], None] = lambda answer: answer()
@@ -69,7 +69,7 @@ class LocalHad:
     @property
     def controllee_may_run(self) -> bool:
         """It was started under this leadership, and HAD has not reported its end."""
-        return self.told.leads and self.told.started and not self._flushing
+        return self.update.leads and self.update.started and not self._flushing
 
     # --- Messages to HAD ---
 
@@ -127,7 +127,7 @@ class LocalHad:
 
     def _on_disconnect(self) -> None:
         """A new stream may be another HAD's, which numbers its requests from 1 again."""
-        self.told, self._flushing = Told(None), False
+        self.update, self._flushing = LeaderUpdate(None), False
         self._submit(HadGone())
 
     def _on_message(self, stream: "HadStream", data: bytes) -> None:
@@ -150,8 +150,8 @@ class LocalHad:
         event = event_of(message)
         if event is None:
             return  # Not for the policy, or a message of a later release.
-        if isinstance(event, Told):
-            self.told = event
+        if isinstance(event, LeaderUpdate):
+            self.update = event
             self._flushing = self._flushing and event.leads
         if isinstance(event, Flush):
             self._flushing = True
@@ -166,11 +166,13 @@ def event_of(message: pb.FromHad) -> Event | None:
 
     match message.WhichOneof("message"):
         case "told":
-            told = message.told
-            leader = Name(text(told.leader, "leader")) if told.leader else None
-            term = Term(number(told.term, "term"))
-            since = Millis(number(told.since, "since")) if told.since else None
-            return Told(leader, term, told.leads, told.started, told.stopped, since, told.leaving)
+            update = message.told
+            leader = Name(text(update.leader, "leader")) if update.leader else None
+            term = Term(number(update.term, "term"))
+            since = Millis(number(update.since, "since")) if update.since else None
+            return LeaderUpdate(
+                leader, term, update.leads, update.started, update.stopped, since, update.leaving
+            )
         case "prepare":
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None

@@ -1,10 +1,10 @@
 """What a version is made of: entries, their blocks, and the digests over them.
 
-Law 1: names are bytes, relative to their root, and never lead out of it (`check_entry`).
-Law 2: the digest of a version covers all that a scheduler can see (names, kinds, modes, owners,
-       sizes, targets, contents) and nothing else (no inodes, no order of arrival). Times are
-       replicated beside it: two versions may differ in them alone.
-Law 3: of a file that both sides know, only the blocks that differ are named.
+1. Names are bytes, relative to their root, and never lead out of it (`check_entry`).
+2. The digest of a version covers all that a scheduler can see (names, kinds, modes, owners,
+   sizes, targets, contents) and nothing else (no inodes, no order of arrival). Times are
+   replicated beside it: two versions may differ in them alone.
+3. Of a file that both sides know, only the blocks that differ are named.
 """
 
 from collections.abc import Iterable

@@ -1,6 +1,6 @@
 """The metrics at REPLICATION_HTTP_ADDRESS: this member's copy, and the work done for it.
 
-Law: a metric that HAD also has means the same in both.
+A metric that HAD also has means the same in both.
 """
 
 import resource
@@ -73,8 +73,8 @@ class Metrics:
         self._term = gauge("replica_term", "Of the version that our copy of the state holds.")
         self._sequence = gauge("replica_sequence", "Of that version, within its term.")
         self._lag = gauge("replica_lag_seconds", "What a promotion of this member could lose.")
-        self._ready = gauge("replica_ready", "1: a controllee could start on our copy now.")
-        self._problem = gauge("replica_problem", "1: no controllee should be started on our copy.")
+        self._ready = gauge("replica_ready", "1: a scheduler could start on our copy now.")
+        self._problem = gauge("replica_problem", "1: no scheduler should be started on our copy.")
         self.asides = gauge("replica_asides", "Lines that lost and are kept aside here.")
         self._alarming_asides = gauge(
             "replica_asides_alarming", "Saved copies here that may hold lost changes."

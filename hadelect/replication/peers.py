@@ -18,7 +18,7 @@ from hadelect import __version__
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Advert
 from hadelect.core.text import stranger
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
@@ -39,9 +39,9 @@ from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
 #
-# Law 1: the key never leaves this object; seals are compared in constant time.
-# Law 2: every kind of seal has its own prefix, and every part its length: no two contents share
-#        one.
+# 1. The key never leaves this object; seals are compared in constant time.
+# 2. Every kind of seal has its own prefix, and every part its length: no two contents share
+#    one.
 #
 # Without REPLICATION_KEY_FILE the key comes from the pool's name: seals then show damage and
 # mix-ups, not forgery.
@@ -56,15 +56,15 @@ class Seal:
         self._key = blake3(material, derive_key_context=CONTEXT).digest()
         self._pool = pool.encode()
 
-    def of_line(self, line: Line) -> bytes:
+    def of_line(self, line: Lineage) -> bytes:
         """Seal a version and, by its digest, its content. No store numbers: old peers lack them."""
         version = line.version
         ends = " ".join(f"{end.term}.{end.sequence}" for end in line.ends)
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
-    def of_word(self, stream: bytes, sender: Name, number: int, said: bytes) -> bytes:
+    def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:
         """Seal the n-th message of `sender`. `stream` is the transcript of both greetings."""
-        return self._of(b"word", stream, sender.encode(), str(number).encode(), said)
+        return self._of(b"word", stream, sender.encode(), str(number).encode(), message)
 
     def of_asker(self, sender: Name, life: bytes) -> bytes:
         """Seal a request of `sender` to the daemon with that `life`."""
@@ -189,10 +189,10 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
 
 # --- One stream between two daemons, after the greetings ---
 #
-# Law 1: every message is sealed for this stream and its position in it. A wrong seal ends the
-#        stream.
-# Law 2: a newer advert replaces one that still waits, so a slow peer costs memory for only one.
-# Law 3: `run` returns why the stream ended. Nothing that a peer sends makes it raise.
+# 1. Every message is sealed for this stream and its position in it. A wrong seal ends the
+#    stream.
+# 2. A newer advert replaces one that still waits, so a slow peer costs memory for only one.
+# 3. `run` returns why the stream ended. Nothing that a peer sends makes it raise.
 
 SILENT_SECONDS = 10.0  # Nothing heard for so long: the stream is dead, whatever TCP says.
 
@@ -205,19 +205,19 @@ class MessageSealer:
     me: Name
     seal: Seal
 
-    def word(self, said: bytes, stream: bytes, number: int) -> bytes:
-        seal = self.seal.of_word(stream, self.me, number, said)
-        word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=said)
+    def word(self, message: bytes, stream: bytes, number: int) -> bytes:
+        seal = self.seal.of_word(stream, self.me, number, message)
+        word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
         return word.SerializeToString()
 
     def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
-        expected = self.seal.of_word(stream, opened.sender, number, opened.said)
+        expected = self.seal.of_word(stream, opened.sender, number, opened.payload)
         return secrets.compare_digest(opened.seal, expected)
 
 
 def transcript(greetings: tuple[bytes, bytes]) -> bytes:
     """Both greetings, the dialler's first. All later messages are sealed with this."""
-    return b"".join(len(said).to_bytes(4, "big") + said for said in greetings)
+    return b"".join(len(greeting).to_bytes(4, "big") + greeting for greeting in greetings)
 
 
 async def read_word(stream: Any) -> Envelope:
@@ -298,10 +298,10 @@ class PeerStream:
 
     async def _read_all(self, heard: Callable[[Advert], None]) -> None:
         while True:
-            said = await self._read()
-            if (accounts := wire.take_accounts(said)) is not None:
+            message = await self._read()
+            if (accounts := wire.take_accounts(message)) is not None:
                 self._setup.heard_accounts(self._peer, accounts)
-            heard(wire.take_advert(said))
+            heard(wire.take_advert(message))
 
     async def _read(self) -> bytes:
         try:
@@ -316,35 +316,35 @@ class PeerStream:
                 f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
                 " before the first release: then install the same release on both"
             )
-        return opened.said
+        return opened.payload
 
     async def _write_all(self) -> None:
-        told: tuple[Account, ...] | None = None
+        accounts_sent: tuple[Account, ...] | None = None
         while True:
             await self._wanted.wait()
             self._wanted.clear()
             advert, self._waiting = self._waiting, None
             assert advert is not None
-            said = wire.put_advert(advert)
-            if told != self._setup.accounts:
-                told = self._setup.accounts
-                said += wire.put_accounts(told)
-            await self._write(said)
+            message = wire.put_advert(advert)
+            if accounts_sent != self._setup.accounts:
+                accounts_sent = self._setup.accounts
+                message += wire.put_accounts(accounts_sent)
+            await self._write(message)
 
-    async def _write(self, said: bytes) -> None:
-        data = self._sealer.word(said, self._transcript, next(self._sent))
+    async def _write(self, message: bytes) -> None:
+        data = self._sealer.word(message, self._transcript, next(self._sent))
         await transport.write(self._stream, data)
 
 
 # --- The streams to all peers: one per pair; the member of lower priority dials ---
 #
-# Law 1: a peer that is down costs nothing but its own retries.
-# Law 2: a refused peer is told why, and tried again slowly.
-# Law 3: of two streams of one peer the newer one counts.
-# Law 4: whatever a peer does, it makes few lines in the log.
-# Law 5: a member that was removed gets nothing more.
-# Law 6: a caller is accepted once it has sealed our greeting together with its own: one that only
-#        repeats recorded messages is refused.
+# 1. A peer that is down costs nothing but its own retries.
+# 2. A refused peer is told why, and tried again slowly.
+# 3. Of two streams of one peer the newer one counts.
+# 4. Whatever a peer does, it makes few lines in the log.
+# 5. A member that was removed gets nothing more.
+# 6. A caller is accepted once it has sealed our greeting together with its own: one that only
+#    repeats recorded messages is refused.
 
 WATCH = "/hadelect.v1.Replication/Watch"
 GREETING_SECONDS = 5.0
@@ -524,7 +524,7 @@ class Peers:
             if opened.sender != link.name:
                 why = f"{opened.sender} answers at {where}; correct REPLICATION_LIST or DNS"
                 raise Unreachable(why)
-            stream = transcript((mine, opened.said))
+            stream = transcript((mine, opened.payload))
             await transport.write(call, self._sealer.word(b"", stream, 0))
         except TimeoutError:
             self._book.unanswered(link.name)
@@ -554,7 +554,7 @@ class Peers:
                 link = self._links.get(opened.sender)
                 greeting = self._verify_greeting(opened, address)
                 self._local.admit(opened.sender, context, self._book.host(opened.sender))
-                stream = transcript((opened.said, mine))
+                stream = transcript((opened.payload, mine))
                 await self._check_proof(context, opened.sender, greeting, stream)
         except (StreamEnded, ProtocolError, TimeoutError) as error:
             self._listener.refused("junk")
@@ -573,7 +573,7 @@ class Peers:
         mine = self._greeting()
         opened = await read_word(context)
         if opened.protocol == PROTOCOL:
-            wire.take_greeting(opened.said)
+            wire.take_greeting(opened.payload)
         await transport.write(context, self._sealer.word(mine, b"", 0))
         return mine, opened
 
@@ -602,7 +602,7 @@ class Peers:
     def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
         """Raises HandshakeRefused, ProtocolError."""
         check_protocol(opened, where)
-        greeting = wire.take_greeting(opened.said)
+        greeting = wire.take_greeting(opened.payload)
         check_greeting(self._local, opened, greeting, where)
         if not self._sealer.sealed(opened, b"", 0):
             raise HandshakeRefused(

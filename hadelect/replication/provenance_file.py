@@ -15,7 +15,7 @@ import msgspec
 
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import BreakCause, Line
+from hadelect.core.versions import BreakCause, Lineage
 from hadelect.core.vocabulary import NO_TERM, Term
 from hadelect.replication import disk
 from hadelect.replication.file_tree import Root
@@ -111,7 +111,7 @@ class ProvenanceFile:
         except (FileNotFoundError, ValueError):
             return None
 
-    def provenance(self, held: Line | None, store: int) -> Provenance | None:
+    def provenance(self, held: Lineage | None, store: int) -> Provenance | None:
         """None if nothing is stored, or an earlier release has led here since."""
         stored = self.stored
         led = held.version.term if held is not None and held.store == store else NO_TERM
@@ -128,7 +128,7 @@ class ProvenanceFile:
     def is_away_from_home(self) -> bool:
         return self.stored.home not in {"", self._here}
 
-    def keep(self, record: Provenance, held: Line | None) -> None:
+    def keep(self, record: Provenance, held: Lineage | None) -> None:
         self.stored = replace(
             self.stored,
             term=record.term,

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Line, Version
+from hadelect.core.versions import Lineage, Version
 from hadelect.replication.blocks import Packs, Reader
 from hadelect.replication.catalog import CHUNK, NOTHING, Catalog, Row, Rows, change_of, runs
 from hadelect.replication.disk import GoneError, store_errors
@@ -65,7 +65,7 @@ class ReadOnlyStore:
             root.close()
         self._catalog.close()
 
-    def knows(self, version: Version) -> Line | None:
+    def knows(self, version: Version) -> Lineage | None:
         """The line of a version whose entries are known here (same term, sequence and digest)."""
         taken = self._catalog.find(version)
         return taken.line if taken is not None else None

@@ -1,8 +1,8 @@
 """The shadow: the complete second copy beside every root, patched from one version to another.
 
-Law 1: a block that a kept version needs is copied to a pack before it is overwritten.
-Law 2: the catalog is trusted only for a file whose signature is unchanged. Any other file is
-       doubtful: it is read and hashed. So an interrupted patch is simply repeated.
+1. A block that a kept version needs is copied to a pack before it is overwritten.
+2. The catalog is trusted only for a file whose signature is unchanged. Any other file is
+   doubtful: it is read and hashed. So an interrupted patch is simply repeated.
 """
 
 import contextlib
@@ -401,9 +401,9 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
 #
-# Law: before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
-#      smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
-#      at most n versions. It is never served (blocks.py checks each block).
+# Before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
+# smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
+# at most n versions. It is never served (blocks.py checks each block).
 
 AT_ONCE = 32 << 20
 FILES = 1000  # Per check: small files take longer to open than to read.

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 
 from hadelect.config.replication import never
 from hadelect.core.frozen import dataclass, replace
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, KnownBlocks, OnNewBlock, pieces
 from hadelect.replication.catalog import CHUNK, Draft, FileDraft, Row, Sign
@@ -55,11 +55,11 @@ from hadelect.replication.watches import EVERYWHERE, is_small
 
 # --- Collect: every live entry whose signature has changed goes into the draft ---
 #
-# Law 1: an entry's signature is taken before its content is read. If it is the same afterwards (and
-#        old enough to prove anything), the content was the same all the while.
-# Law 2: a file whose content is read twice and is the same block by block had this content at the
-#        instant between the two readings. Of a file that grows, the content of an instant is what
-#        it begins with later, up to the size that it had then.
+# 1. An entry's signature is taken before its content is read. If it is the same afterwards (and
+#    old enough to prove anything), the content was the same all the while.
+# 2. A file whose content is read twice and is the same block by block had this content at the
+#    instant between the two readings. Of a file that grows, the content of an instant is what
+#    it begins with later, up to the size that it had then.
 #
 # An entry that cannot be copied stops nothing: the version keeps what it had there, and a warning
 # names the entry until it has been copied.
@@ -258,7 +258,7 @@ ATTEMPTS = 3  # Times that a block may change between the look and the copy.
 
 MAX_WARNINGS = 20  # At most so many warnings about skipped entries.
 
-LineOf = Callable[[str], Line]
+LineOf = Callable[[str], Lineage]
 
 
 @dataclass(frozen=True, slots=True)
@@ -419,7 +419,7 @@ class Snapshot:
     def _shown(self, entry: EntryPath) -> str:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
 
-    def result(self, line: Line | None, shadow: Shadow | None = None) -> "SnapshotResult":
+    def result(self, line: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
         again = self.growing | frozenset(self._collector.unreadable)
         return SnapshotResult(line, self.warnings(), self.not_copied(), again, shadow)
 
@@ -438,7 +438,7 @@ class _BlockChanged(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SnapshotResult:
-    line: Line | None  # None: nothing has changed.
+    line: Lineage | None  # None: nothing has changed.
     warnings: tuple[str, ...]
     not_copied: tuple[str, ...]  # Those of the warnings that mean a loss at a failover.
     again: frozenset[EntryPath]  # For the next snapshot: they have grown since, or were not read.
@@ -449,7 +449,7 @@ class SnapshotResult:
 class Order:
     """See Store.snapshot."""
 
-    name: Callable[[Draft], Line]  # Called when the draft is stable, before the shadow changes.
+    name: Callable[[Draft], Lineage]  # Called when the draft is stable, before the shadow changes.
     exact: bool
     accept_empty: bool
     always: bool = False  # Make a version even if nothing has changed.

@@ -28,7 +28,7 @@ from hadelect.runtime.net.wire import put_replica, put_version
 
 # --- A cached view for operators, refreshed on every change ---
 #
-# Law: a query never waits for the store's thread, which may be busy with a long piece of work.
+# A query never waits for the store's thread, which may be busy with a long piece of work.
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,13 +133,13 @@ class StateView:
 
     def reply(self) -> pb.StateReply:
         sources = self._sources
-        told = sources.local.told
+        update = sources.local.update
         reply = pb.StateReply(
             pool=sources.pool,
             member=sources.me,
-            leader=told.leader or "",
-            term=told.term,
-            leads=told.leads,
+            leader=update.leader or "",
+            term=update.term,
+            leads=update.leads,
             roots=[str(root) for root in sources.roots],
             replica=put_replica(sources.replica()),
             versions=[put_kept(version) for version in self._versions],
@@ -200,11 +200,11 @@ def put_aside(one: SavedCopy) -> pb.KeptAside:
 
 
 def put_peer(view: PeerView) -> pb.PeerState:
-    said = view.advert
+    advert = view.advert
     replica = Replica()
-    if said is not None:
-        version = said.line.version if said.line else None
-        replica = Replica(version, said.known, lag_ms=said.lag_ms)
+    if advert is not None:
+        version = advert.line.version if advert.line else None
+        replica = Replica(version, advert.known, lag_ms=advert.lag_ms)
     return pb.PeerState(
         member=view.name,
         reachable=not view.trouble,
@@ -220,7 +220,7 @@ def utc_text(seconds: float) -> str:
 
 # --- Queries and commands ---
 #
-# Law: anyone who may write to the socket may give commands. Each is logged with author and reason.
+# Anyone who may write to the socket may give commands. Each is logged with author and reason.
 
 FOLLOW_SECONDS = 1.0  # Between two replies to a follower, at the longest …
 REST_SECONDS = 0.2  # … and at the shortest.
@@ -349,20 +349,20 @@ class StateService(StateServicer):
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
 
-    async def _version(self, said: str) -> Version:
+    async def _version(self, text: str) -> Version:
         """Raises StoreError."""
-        place = VERSION_NAME.fullmatch(said)
+        place = VERSION_NAME.fullmatch(text)
         versions = await self._worker.do(self._store.versions)
         for kept in versions:
             version = kept.line.version
             if place and version.place == (int(place[1]), int(place[2])):
                 return version
         names = ", ".join(str(kept.line.version) for kept in versions) or "none"
-        raise StoreError(f"{printable(said[:100])} is not kept here; there is: {names}")
+        raise StoreError(f"{printable(text[:100])} is not kept here; there is: {names}")
 
 
-def reason(said: str, operator: str) -> str:
-    why = printable(said[:1000].strip()) or "no reason given"
+def reason(text: str, operator: str) -> str:
+    why = printable(text[:1000].strip()) or "no reason given"
     return f"{why} ({printable(operator[:100]) or 'somebody'})"
 
 

@@ -18,8 +18,8 @@ from hadelect.replication.watches import EVERYWHERE, Paths, Watches, is_small
 # The newest, and older ones ever farther apart. Otherwise a scheduler that writes every second
 # would leave a few seconds of history.
 #
-# Law: if three or more are kept, one is between one and two days old (if there was such a version).
-#      So a file that was deleted by mistake within the last day can be restored.
+# If three or more are kept, one is between one and two days old (if there was such a version).
+# So a file that was deleted by mistake within the last day can be restored.
 
 SHORT = 60.0  # Seconds. Younger versions count as equally old.
 LONG = 86400.0  # Seconds. One version older than this is enough.
@@ -145,12 +145,12 @@ class StoreParts:
 # --- Catch-up: the shadow is patched to the held version, a piece at a time ---
 #
 # After an installation the shadow is one version behind, and only the live files have the new
-# blocks. Once a controllee overwrites them, that version can be neither served nor restored. Also,
+# blocks. Once a scheduler overwrites them, that version can be neither served nor restored. Also,
 # the next installation would have to copy the whole difference first.
 #
-# Law 1: a catch-up is recorded in the catalog before it changes the shadow. After an interruption,
-#        all entries that it may have changed are doubtful.
-# Law 2: the live files are only read, and each block is verified.
+# 1. A catch-up is recorded in the catalog before it changes the shadow. After an interruption,
+#    all entries that it may have changed are doubtful.
+# 2. The live files are only read, and each block is verified.
 
 
 def is_behind(parts: StoreParts) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication import disk
 from hadelect.replication.blocks import OpenFile
 from hadelect.replication.catalog import Draft, Row, Rows, VersionRow
@@ -28,10 +28,10 @@ from hadelect.supervisor import state_lock
 
 # --- The switch: live files and shadow change places, under the lock ---
 #
-# Law 1: what will be exchanged is in the catalog before the first exchange; the next use of the
-#        store ends a switch that was interrupted. Each root is old or new at every instant.
-# Law 2: nothing is exchanged while a controllee holds the lock.
-# Law 3: if a part of the new version was lost meanwhile, all roots are the old one again.
+# 1. What will be exchanged is in the catalog before the first exchange; the next use of the
+#    store ends a switch that was interrupted. Each root is old or new at every instant.
+# 2. Nothing is exchanged while a scheduler holds the lock.
+# 3. If a part of the new version was lost meanwhile, all roots are the old one again.
 
 
 # For each root, the inode that will be live; None if the version has no such root.
@@ -47,7 +47,7 @@ def exclusive_lock(path: Path) -> Iterator[None]:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise LockedError(
-                f"a controllee runs ({path} is held): nothing is installed under it; "
+                f"a scheduler runs ({path} is held): nothing is installed under it; "
                 "stop it or hand over first"
             ) from None
         yield
@@ -56,7 +56,7 @@ def exclusive_lock(path: Path) -> Iterator[None]:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a controllee runs."""
+    """Whether a scheduler runs."""
     try:
         with exclusive_lock(path):
             return False
@@ -110,7 +110,7 @@ class Switch:
         return plan
 
     def recover(self, lock: Path) -> None:
-        """Finish an interrupted switch. Raises LockedError if a controllee prevents that."""
+        """Finish an interrupted switch. Raises LockedError if a scheduler prevents that."""
         noted = self.catalog.get("switching")
         if noted is None:
             return
@@ -151,7 +151,7 @@ class Switch:
                 self._update_signatures(index, root, side)
 
     def _doubt_our_own(self) -> None:
-        """Mark the files as doubtful that our own controllee wrote, as they become the shadow.
+        """Mark the files as doubtful that our own scheduler wrote, as they become the shadow.
 
         They may differ from our last version without a new signature, for example by mapped memory.
         """
@@ -191,7 +191,7 @@ class Switch:
 # --- Restore an old version; repair the one that is held ---
 
 
-def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line:
+def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Lineage:
     """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
     with parts.catalog.transaction():
         draft = Draft(parts.catalog)
@@ -203,7 +203,7 @@ def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Line
     return line
 
 
-def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line:
+def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Lineage:
     """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):

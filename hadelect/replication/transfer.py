@@ -15,7 +15,7 @@ import grpc
 import grpc.aio
 
 from hadelect.core.frozen import dataclass
-from hadelect.core.versions import Line, Version
+from hadelect.core.versions import Lineage, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
@@ -30,9 +30,9 @@ from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #
-# Law 1: a piece waits for its share before it is sent. A new limit applies within a second.
-# Law 2: a small piece is sent at once and delays later ones instead. So a change of a few bytes
-#        does not wait for the gigabyte that another member gets.
+# 1. A piece waits for its share before it is sent. A new limit applies within a second.
+# 2. A small piece is sent at once and delays later ones instead. So a change of a few bytes
+#    does not wait for the gigabyte that another member gets.
 
 BURST_SECONDS = 0.1  # The allowance that a pause can save up.
 STEP_SECONDS = 1.0
@@ -76,9 +76,9 @@ class RateLimit:
 
 # --- The sender: entries and blocks of a version, for other daemons ---
 #
-# Law 1: only peers are answered (peers.py), each with at most UPLOADS at a time.
-# Law 2: a version is pinned while it is served; how long that may take is bounded.
-# Law 3: memory is bounded by a few messages, whatever the size of the state.
+# 1. Only peers are answered (peers.py), each with at most UPLOADS at a time.
+# 2. A version is pinned while it is served; how long that may take is bounded.
+# 3. Memory is bounded by a few messages, whatever the size of the state.
 
 UPLOADS = 2  # At a time, to one peer.
 BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
@@ -280,12 +280,12 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 
 # --- The receiver: the entries of a version, then the missing blocks ---
 #
-# Law 1: everything is checked: the version by its seal, the entries by the version's digest, each
-#        block by its own (the store checks those two). Any error ends the transfer.
-# Law 2: an interrupted transfer resumes where it stopped.
-# Law 3: a transfer ends after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
-# Law 4: memory is bounded by a few messages, whatever the size of the state.
-# Law 5: a running catch-up finishes first; otherwise its files would have to be read again.
+# 1. Everything is checked: the version by its seal, the entries by the version's digest, each
+#    block by its own (the store checks those two). Any error ends the transfer.
+# 2. An interrupted transfer resumes where it stopped.
+# 3. A transfer ends after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
+# 4. Memory is bounded by a few messages, whatever the size of the state.
+# 5. A running catch-up finishes first; otherwise its files would have to be read again.
 
 CHANGES = "/hadelect.v1.Replication/Changes"
 BLOCKS = "/hadelect.v1.Replication/Blocks"
@@ -322,7 +322,7 @@ class Downloads:
         self.progress: Progress | None = None
         self.changed: Callable[[], None] = lambda: None
 
-    async def fetch(self, source: Name, line: Line) -> None:
+    async def fetch(self, source: Name, line: Lineage) -> None:
         """Fetch, verify and sync a version. Raises PeerError, GoneError, StoreError."""
         began = asyncio.get_running_loop().time()
         self.progress = Progress(source, line.version, began)
@@ -349,7 +349,7 @@ class Downloads:
             self._deps.metrics.transfer("in", result)
             self.changed()
 
-    async def _bounded(self, source: Name, line: Line) -> None:
+    async def _bounded(self, source: Name, line: Lineage) -> None:
         limit = self._deps.lifetime()
         try:
             async with asyncio.timeout(limit):
@@ -360,7 +360,7 @@ class Downloads:
                 f" ({limit:g} s); it goes on where it stopped"
             ) from None
 
-    async def _fetch(self, source: Name, line: Line) -> None:
+    async def _fetch(self, source: Name, line: Lineage) -> None:
         worker = self._deps.worker
         life = self._peers.life(source)
         if not life:
@@ -380,7 +380,7 @@ class Downloads:
     # --- Entries ---
 
     async def _entries(
-        self, channel: grpc.aio.Channel, asker: pb.Asker, line: Line
+        self, channel: grpc.aio.Channel, asker: pb.Asker, line: Lineage
     ) -> IncomingVersion:
         held = self._deps.store.held
         base = held.version if held is not None else None
@@ -406,7 +406,7 @@ class Downloads:
                 await asyncio.shield(self._deps.worker.do(incoming.close))
 
     async def _begin(
-        self, part: pb.ChangesPart, line: Line, base: Version | None
+        self, part: pb.ChangesPart, line: Lineage, base: Version | None
     ) -> IncomingVersion:
         if wire.take_line(part.line) != line:
             raise Refused("another version than the one asked for")
@@ -430,7 +430,7 @@ class Downloads:
     # --- Blocks ---
 
     async def _missing(
-        self, channel: grpc.aio.Channel, asker: pb.Asker, incoming: IncomingVersion, line: Line
+        self, channel: grpc.aio.Channel, asker: pb.Asker, incoming: IncomingVersion, line: Lineage
     ) -> None:
         worker = self._deps.worker
         wanted = await worker.do(lambda: BlockRequests(incoming))

@@ -1,9 +1,9 @@
 """The store: turns files on this disk into versions, and back. No network, no asyncio, no policy.
 
-Law 1: at every instant, and after a crash at every instant, the live files are the old version or
-       the new one, never a mixture; a version that was reported as held is held.
-Law 2: nothing is installed while a controllee holds the lock.
-Law 3: nothing outside the roots, their shadows and the store is touched, whatever a peer says.
+1. At every instant, and after a crash at every instant, the live files are the old version or
+   the new one, never a mixture; a version that was reported as held is held.
+2. Nothing is installed while a scheduler holds the lock.
+3. Nothing outside the roots, their shadows and the store is touched, whatever a peer says.
 
 One thread at a time (`read_only` has its own); calls block on the disk. Anything may raise
 StoreError (the disk is full, broken, read-only): then the live files are what they were, and the
@@ -27,7 +27,7 @@ from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import (
     BreakCause,
-    Line,
+    Lineage,
     Version,
     as_break,
     break_after,
@@ -86,7 +86,7 @@ from hadelect.supervisor import state_lock
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a controllee runs.
+    lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a scheduler runs.
     keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
 
 
@@ -105,7 +105,7 @@ class Comparison:
 class KeptVersion:
     """A version that can be shown and restored."""
 
-    line: Line
+    line: Lineage
     taken_at: float  # When it came here; time.time(), for people.
     entries: int
     size: int  # Bytes of its files.
@@ -118,7 +118,7 @@ class KeptVersion:
 def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[StoreParts, int]:
     """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError.
 
-    `used`: the lock that is held while a controllee runs.
+    `used`: the lock that is held while a scheduler runs.
     """
     for root in roots:
         if why := _root_error(root):
@@ -161,7 +161,7 @@ def _root_error(root: Path) -> str:
     return ""
 
 
-# --- For the supervisor: which files must exist when a controllee starts ---
+# --- For the supervisor: which files must exist when a scheduler starts ---
 
 
 class ExpectedFiles:
@@ -206,8 +206,8 @@ MOST_ALARMS = 6  # With so many, one more accident of the same kind is not saved
 class Store:
     """Create it with open(), and close() it after use."""
 
-    held: Line | None  # The last version installed (standby) or taken (leader), if any.
-    received: Line | None  # Complete on this disk and not installed yet (the lock was held).
+    held: Lineage | None  # The last version installed (standby) or taken (leader), if any.
+    received: Lineage | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
     watches: Watches  # Any thread may use them.
@@ -320,7 +320,7 @@ class Store:
             self.provenance_file.keep(record, self.held)
 
     def is_in_use(self) -> bool:
-        """Whether a controllee runs on the live files."""
+        """Whether a scheduler runs on the live files."""
         with store_errors(self._options.lock):
             return is_locked(self._options.lock)
 
@@ -361,7 +361,7 @@ class Store:
         accept_empty: bool = False,
         gap: BreakCause | None = None,
         unsaved: bool = False,
-    ) -> Line | None:
+    ) -> Lineage | None:
         """Take a consistent snapshot of the live files, as the version that `line_of` names.
 
         Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
@@ -389,12 +389,12 @@ class Store:
             raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
 
     def compare_early(self) -> None:
-        """The controllee is about to stop: do now what last_snapshot() need not wait for."""
+        """The scheduler is about to stop: do now what last_snapshot() need not wait for."""
         with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
             self._last_writes.compare()
 
-    def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Line | None:
-        """As an exact snapshot(), after the controllee has ended. It reads less."""
+    def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage | None:
+        """As an exact snapshot(), after the scheduler has ended. It reads less."""
         self._end_unfinished_work(shadow=False)
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
@@ -402,7 +402,7 @@ class Store:
         self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
         return line
 
-    def _take(self, order: Order) -> Line | None:
+    def _take(self, order: Order) -> Lineage | None:
         gaps = self._last_writes.gaps()
         taken = take_snapshot(self._parts, order)
         if order.exact:
@@ -411,7 +411,7 @@ class Store:
         self._after_new_version()
         return taken.line
 
-    def _name(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Line:
+    def _name(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
         """The line of a stable draft. If it is a break, what it replaces is saved first."""
         line, catalog = line_of(draft.digest()), self._parts.catalog
         held = catalog.version(catalog.live_number)
@@ -447,7 +447,7 @@ class Store:
         is_same = any(time.time() - at < SAME_ACCIDENT_SECONDS for at in times)
         return is_same or len(times) >= MOST_ALARMS
 
-    def mark(self, line_of: LineOf) -> Line:
+    def mark(self, line_of: LineOf) -> Lineage:
         """Make a new version with the held content (the first of a term); costs one commit.
 
         The shadow catches up first, if that is quick. Raises GoneError, and EmptyStateError if the
@@ -488,7 +488,7 @@ class Store:
             with store_errors("the shadow of STATE_FILE"):
                 self._catch_up = self._catch_up or CatchUp(self._parts)
                 more = self._catch_up.advance(seconds)
-        except GoneError:  # A controllee overwrote a block; the next snapshot fills the shadow.
+        except GoneError:  # A scheduler overwrote a block; the next snapshot fills the shadow.
             self._lost = self._parts.catalog.live_number
         finally:
             if not more:
@@ -516,7 +516,7 @@ class Store:
 
     # --- Receiving ---
 
-    def receive(self, line: Line, base: Version | None) -> IncomingVersion:
+    def receive(self, line: Lineage, base: Version | None) -> IncomingVersion:
         """Begin to receive a version, as changes relative to `base` (None: all entries).
 
         Closes an earlier one. The held version may be received again, to repair it. Raises
@@ -538,7 +538,7 @@ class Store:
 
     def install(
         self,
-        line: Line,
+        line: Lineage,
         save_live: Save | None = None,
         save_held: Save | None = None,
         *,
@@ -583,7 +583,7 @@ class Store:
         self._parts.reader.forget()
         self._after_new_version()
 
-    def _save(self, line: Line, save_live: Save | None, save_held: Save | None) -> None:
+    def _save(self, line: Lineage, save_live: Save | None, save_held: Save | None) -> None:
         """Before a kept or received version replaces the live files."""
         catalog = self._parts.catalog
         held, new = catalog.version(catalog.live_number), catalog.need(line.version)
@@ -612,7 +612,7 @@ class Store:
         number = self._parts.catalog.need(version).id
         return (change_of(row) for row in self._parts.reader.rows.of(number))
 
-    def restore(self, source: Version | str, line_of: LineOf, *, unsaved: bool = False) -> Line:
+    def restore(self, source: Version | str, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
         """Make an old version or a saved copy live again, as a break. What it replaces is saved.
 
         Raises GoneError, LockedError, NoRoomToSaveError.
@@ -622,7 +622,7 @@ class Store:
         parts = self._parts
         wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
 
-        def name(digest: str) -> Line:
+        def name(digest: str) -> Lineage:
             return as_break(line_of(digest), BreakCause.RESTORED)
 
         with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
@@ -642,7 +642,7 @@ class Store:
         if dirty:
             self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
 
-    def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Line:
+    def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a version, as a break. The held version is saved.
 
         Raises EmptyStateError, LockedError, NoRoomToSaveError, UnstableError.

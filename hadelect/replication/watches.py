@@ -3,11 +3,11 @@
 A watch belongs to a directory, not to its name. So the watches of both sides stay when a switch
 swaps them, and a new version costs what it changes, however many directories there are.
 
-Law 1: the kernel queues an event before the writer's system call returns. So an empty result proves
-       that nothing was written between two polls. The exceptions are mapped memory and hard links
-       (unseen_writes.py), and writes of another NFS client, which only a full comparison finds.
-Law 2: a directory is watched before it is listed.
-Law 3: if the paths are not known, the result is EVERYWHERE.
+1. The kernel queues an event before the writer's system call returns. So an empty result proves
+   that nothing was written between two polls. The exceptions are mapped memory and hard links
+   (unseen_writes.py), and writes of another NFS client, which only a full comparison finds.
+2. A directory is watched before it is listed.
+3. If the paths are not known, the result is EVERYWHERE.
 """
 
 import contextlib

@@ -1,7 +1,7 @@
 """Encodes, decodes and checks the messages between replication daemons, and those from HAD.
 
-Law 1: a malformed message raises ProtocolError with the reason, and never crashes the daemon.
-Law 2: unknown fields are ignored, so that a later release can add some.
+1. A malformed message raises ProtocolError with the reason, and never crashes the daemon.
+2. Unknown fields are ignored, so that a later release can add some.
 """
 
 import itertools
@@ -16,7 +16,7 @@ from hadelect.config.errors import Refused as NoAddress
 from hadelect.config.model import Address
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import ENDS_KEPT, Break, End, Line, break_cause
+from hadelect.core.versions import ENDS_KEPT, Break, Lineage, TermEnd, break_cause
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
@@ -76,7 +76,7 @@ class Envelope:
     sender: Name
     protocol: int
     seal: bytes
-    said: bytes
+    payload: bytes
 
 
 Parsed = TypeVar("Parsed", bound=Message)
@@ -95,44 +95,46 @@ def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
 # --- Lines ---
 
 
-def put_line(line: Line | None) -> pb.Line | None:
+def put_line(line: Lineage | None) -> pb.Line | None:
     if line is None:
         return None
     ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in line.ends]
-    said = pb.Line(version=put_version(line.version), ends=ends, store=line.store)
+    message = pb.Line(version=put_version(line.version), ends=ends, store=line.store)
     if last := line.last_break:
-        said.last_break.CopyFrom(
+        message.last_break.CopyFrom(
             pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
         )
-    return said
+    return message
 
 
-def take_line(said: pb.Line) -> Line:
-    if not said.HasField("version"):
+def take_line(message: pb.Line) -> Lineage:
+    if not message.HasField("version"):
         raise ProtocolError("a line without a version")
-    version = take_version(said.version)
-    if len(said.ends) > ENDS_KEPT:
-        raise ProtocolError(f"a line of {len(said.ends)} ends, at most {ENDS_KEPT} are allowed")
+    version = take_version(message.version)
+    if len(message.ends) > ENDS_KEPT:
+        raise ProtocolError(f"a line of {len(message.ends)} ends, at most {ENDS_KEPT} are allowed")
     ends = tuple(
-        End(
+        TermEnd(
             Term(bounded(end.term, "term", MAX_NUMBER)),
             bounded(end.sequence, "sequence", MAX_NUMBER),
             bounded(end.store, "store", MAX_NUMBER),
         )
-        for end in said.ends
+        for end in message.ends
     )
     places = [(end.term, end.sequence) for end in ends] + [version.place]
     if any(later <= earlier for earlier, later in itertools.pairwise(places)):
         raise ProtocolError("the ends of a line are not in their order")
-    last = take_break(said.last_break) if said.HasField("last_break") else None
+    last = take_break(message.last_break) if message.HasField("last_break") else None
     if last is not None and last.place > version.place:
         raise ProtocolError("the last break of a line comes after its version")
-    return Line(version, ends, bounded(said.store, "store", MAX_NUMBER), last)
+    return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last)
 
 
-def take_break(said: pb.Break) -> Break:
-    term = Term(bounded(said.term, "term", MAX_NUMBER))
-    return Break(term, bounded(said.sequence, "sequence", MAX_NUMBER), break_cause(said.cause))
+def take_break(message: pb.Break) -> Break:
+    term = Term(bounded(message.term, "term", MAX_NUMBER))
+    return Break(
+        term, bounded(message.sequence, "sequence", MAX_NUMBER), break_cause(message.cause)
+    )
 
 
 # --- From HAD ---
@@ -146,21 +148,21 @@ class Members:
     seats: tuple[int, ...]
 
 
-def take_daemons(said: pb.Daemons) -> Members:
+def take_daemons(message: pb.Daemons) -> Members:
     """Raises ProtocolError."""
-    seats = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in said.daemons])
-    daemons = tuple([take_daemon(one) for one in said.daemons])
+    seats = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
+    daemons = tuple([take_daemon(one) for one in message.daemons])
     if len(set(seats)) < len(seats) or len({one.name for one in daemons}) < len(seats):
         raise ProtocolError("two members with one name or seat")
     return Members(daemons, seats)
 
 
-def take_daemon(said: pb.Daemon) -> Address:
+def take_daemon(message: pb.Daemon) -> Address:
     try:
-        at = values.address(text(said.address, "address"))
+        at = values.address(text(message.address, "address"))
     except NoAddress as refused:
         raise ProtocolError(str(refused)) from None
-    return Address(text(said.member, "member"), at.host, at.port)
+    return Address(text(message.member, "member"), at.host, at.port)
 
 
 # --- Between daemons ---
@@ -175,7 +177,7 @@ def open_word(data: object) -> Envelope:
 
 
 def put_greeting(greeting: Greeting) -> bytes:
-    said = pb.Greeting(
+    message = pb.Greeting(
         version=greeting.version,
         members=greeting.members,
         roots=greeting.roots,
@@ -183,12 +185,12 @@ def put_greeting(greeting: Greeting) -> bytes:
         nonce=greeting.nonce,
         compares_files=greeting.compares_files,
     )
-    return pb.Spoken(greeting=said).SerializeToString()
+    return pb.Spoken(greeting=message).SerializeToString()
 
 
-def take_greeting(said: bytes) -> Greeting:
+def take_greeting(message: bytes) -> Greeting:
     """Raises ProtocolError."""
-    spoken = parsed(pb.Spoken, said)
+    spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "greeting":
         raise ProtocolError("the first message is not a greeting")
     greeting = spoken.greeting
@@ -204,9 +206,9 @@ def put_markers(*, answer: bool) -> bytes:
     return pb.Spoken(markers=answer).SerializeToString()
 
 
-def take_markers(said: bytes) -> bool:
+def take_markers(message: bytes) -> bool:
     """Raises ProtocolError."""
-    spoken = parsed(pb.Spoken, said)
+    spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "markers":
         raise ProtocolError("no answer about the marker files")
     return spoken.markers
@@ -214,17 +216,17 @@ def take_markers(said: bytes) -> bool:
 
 def put_accounts(accounts: Sequence[Account]) -> bytes:
     """To be appended to an advert: protobuf reads both as one message."""
-    said = [
+    message = [
         pb.Account(name=one.name, number=one.number, is_group=one.is_group)
         for one in accounts[:MAX_ACCOUNTS]
         if one.name.isprintable() and 0 < len(one.name) <= MAX_TEXT
     ]
-    return pb.Spoken(accounts=pb.Accounts(accounts=said)).SerializeToString()
+    return pb.Spoken(accounts=pb.Accounts(accounts=message)).SerializeToString()
 
 
-def take_accounts(said: bytes) -> tuple[Account, ...] | None:
+def take_accounts(message: bytes) -> tuple[Account, ...] | None:
     """Those beside an advert; None = there are none. Raises ProtocolError."""
-    spoken = parsed(pb.Spoken, said)
+    spoken = parsed(pb.Spoken, message)
     if not spoken.HasField("accounts"):
         return None
     listed = spoken.accounts.accounts[:MAX_ACCOUNTS]
@@ -232,7 +234,7 @@ def take_accounts(said: bytes) -> tuple[Account, ...] | None:
 
 
 def put_advert(advert: Advert) -> bytes:
-    said = pb.Advert(
+    message = pb.Advert(
         line=put_line(advert.line),
         known=put_version(advert.known),
         leads=advert.leads,
@@ -246,7 +248,7 @@ def put_advert(advert: Advert) -> bytes:
         asks=advert.asks,
         echoes=advert.echoes,
     )
-    return pb.Spoken(advert=said).SerializeToString()
+    return pb.Spoken(advert=message).SerializeToString()
 
 
 def sent_at(advert: pb.Advert) -> Millis | None:
@@ -255,9 +257,9 @@ def sent_at(advert: pb.Advert) -> Millis | None:
     return Millis(bounded(advert.sent_at, "sent_at", MAX_NUMBER))
 
 
-def take_advert(said: bytes) -> Advert:
+def take_advert(message: bytes) -> Advert:
     """Raises ProtocolError."""
-    spoken = parsed(pb.Spoken, said)
+    spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
     advert = spoken.advert
@@ -281,8 +283,8 @@ def take_advert(said: bytes) -> Advert:
 #
 # Those from a peer are checked here or in the store.
 #
-# Law 1: unpacked data is never larger than requested, whatever the packed form claims.
-# Law 2: blocks are copied as rarely as possible; protobuf would copy three times on either side.
+# 1. Unpacked data is never larger than requested, whatever the packed form claims.
+# 2. Blocks are copied as rarely as possible; protobuf would copy three times on either side.
 
 PART_BYTES = 2 << 20  # About what one message carries.
 PIECES = b"\x0a"  # The protobuf tag of BlocksPart's `pieces`.
@@ -308,25 +310,25 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
     )
 
 
-def take_entry(said: pb.EntryChange) -> EntryChange:
+def take_entry(message: pb.EntryChange) -> EntryChange:
     """Checks only the form; the store checks the values. Raises Refused."""
     try:
-        kind = Kind(said.kind)
+        kind = Kind(message.kind)
     except ValueError:
-        raise Refused(f"entry {said.path[:200]!r}: kind {said.kind}") from None
+        raise Refused(f"entry {message.path[:200]!r}: kind {message.kind}") from None
     return EntryChange(
-        root=said.root,
-        path=said.path,
+        root=message.root,
+        path=message.path,
         kind=kind,
-        mode=said.mode,
-        uid=said.uid,
-        gid=said.gid,
-        size=said.size,
-        mtime_ns=said.mtime_ns,
-        target=said.target,
-        first=said.first,
-        blocks=said.blocks,
-        more=said.more,
+        mode=message.mode,
+        uid=message.uid,
+        gid=message.gid,
+        size=message.size,
+        mtime_ns=message.mtime_ns,
+        target=message.target,
+        first=message.first,
+        blocks=message.blocks,
+        more=message.more,
     )
 
 
@@ -334,11 +336,11 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
     return pb.BlockRef(root=ref.root, path=ref.path, index=ref.index, count=ref.count)
 
 
-def take_ref(said: pb.BlockRef) -> BlockRef:
+def take_ref(message: pb.BlockRef) -> BlockRef:
     """Raises Refused."""
-    if not 1 <= said.count <= RUN:
-        raise Refused(f"{said.count} blocks at once; 1 to {RUN} are allowed")
-    return BlockRef(said.root, said.path, said.index, said.count)
+    if not 1 <= message.count <= RUN:
+        raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
+    return BlockRef(message.root, message.path, message.index, message.count)
 
 
 def weight(change: EntryChange) -> int:

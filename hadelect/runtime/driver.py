@@ -1,13 +1,13 @@
 """The one event loop: take an event, let the core decide, carry out its effects. Only this file
 changes the state.
 
-Law 1: events are handled in the order in which they arrive. All effects of one event are carried
-       out before the next event, in the same turn of the loop. Log, history and metrics are told in
-       the next turn, so that messages to peers leave first.
-Law 2: there is one timer. A Tick carries the time at which it was due. If the timer fires late, the
-       driver first reads what waits in the sockets (once, for READ_FIRST seconds): a message from a
-       peer that seems silent may wait there.
-Law 3: an error in this file is our own bug. It ends the daemon; the supervisor makes that safe.
+1. Events are handled in the order in which they arrive. All effects of one event are carried
+   out before the next event, in the same turn of the loop. Log, history and metrics are told in
+   the next turn, so that messages to peers leave first.
+2. There is one timer. A Tick carries the time at which it was due. If the timer fires late, the
+   driver first reads what waits in the sockets (once, for READ_FIRST seconds): a message from a
+   peer that seems silent may wait there.
+3. An error in this file is our own bug. It ends the daemon; the supervisor makes that safe.
 """
 
 import asyncio
@@ -62,13 +62,13 @@ class StorePort(Protocol):
 
 
 class SupervisorPort(Protocol):
-    """Carries out the core's effects on the controllee; answers with events."""
+    """Carries out the core's effects on the scheduler; answers with events."""
 
     def start(self, effect: effects.Start) -> None: ...
     def extend(self, effect: effects.Extend) -> None: ...
-    def stop(self, effect: effects.Stop) -> None: ...
+    def stop(self, effect: effects.EndLeadership) -> None: ...
     def change_term(self, effect: effects.ChangeTerm) -> None: ...
-    def end(self, effect: effects.End) -> None: ...
+    def end(self, effect: effects.EndRun) -> None: ...
     @property
     def errands(self) -> "ErrandPort": ...
 
@@ -151,7 +151,7 @@ class Driver:
         self._thens: dict[int, tuple[effects.Send, ...]] = {}
         self._commands: dict[int, Waiting] = {}
         self._reloader = ""  # The operator who asked for the reload that is being reported.
-        self._said: list[tuple[effects.Emit, str]] = []
+        self._unwritten: list[tuple[effects.Emit, str]] = []
         self._next_command = 1
         self._wishes: list[tuple[Callable[[State], bool], asyncio.Future[State]]] = []
         self.ended: asyncio.Future[int] = self._loop.create_future()
@@ -238,7 +238,7 @@ class Driver:
             self._busy = False
         finally:
             self._end_if_busy()
-        if self._said:
+        if self._unwritten:
             self._loop.call_soon(self._tell)
 
     def _step(self, event: Event) -> None:
@@ -268,8 +268,8 @@ class Driver:
                 self.follow(rules)
 
     def _tell(self) -> None:
-        said, self._said = self._said, []
-        for effect, operator in said:
+        pending, self._unwritten = self._unwritten, []
+        for effect, operator in pending:
             for observer in self._world.observers:
                 observer.emit(effect, operator)
 
@@ -332,13 +332,13 @@ class Driver:
     def extend(self, effect: effects.Extend) -> None:
         self._world.supervisor.extend(effect)
 
-    def stop(self, effect: effects.Stop) -> None:
+    def stop(self, effect: effects.EndLeadership) -> None:
         self._world.supervisor.stop(effect)
 
     def change_term(self, effect: effects.ChangeTerm) -> None:
         self._world.supervisor.change_term(effect)
 
-    def end_tree(self, effect: effects.End) -> None:
+    def end_tree(self, effect: effects.EndRun) -> None:
         self._world.supervisor.end(effect)
 
     def run_errand(self, effect: effects.Run) -> None:
@@ -353,7 +353,7 @@ class Driver:
 
     def emit(self, effect: effects.Emit) -> None:
         asked = (waiting.operator for waiting in self._commands.values() if waiting.operator)
-        self._said.append((effect, self._reloader or next(asked, "")))
+        self._unwritten.append((effect, self._reloader or next(asked, "")))
 
     def answer(self, effect: effects.Answer) -> None:
         waiting = self._commands.get(effect.id)
@@ -382,8 +382,8 @@ class Driver:
 
 # --- The pulse: regular checks, which also prove that the loop runs ---
 #
-# Law: the checks run when the core is woken anyway, as waking an idle machine costs more than the
-#      checks. The pulse has a timer of its own only for a core that sleeps longer.
+# The checks run when the core is woken anyway, as waking an idle machine costs more than the
+# checks. The pulse has a timer of its own only for a core that sleeps longer.
 
 SECONDS = 1.0
 DEAD_AFTER = 3.0  # Seconds without a pulse after which the loop counts as stuck.

@@ -1,4 +1,4 @@
-"""Finds schedulers that hadelect does not control: the controllee's program, run here by hand or
+"""Finds schedulers that hadelect does not control: the scheduler's program, run here by hand or
 by its own service, and condor_had at a peer's address.
 
 1. Only processes of our own PID namespace count: those of a container are not ours to judge.
@@ -44,7 +44,7 @@ def find_foreign(argv: Sequence[str], supervisor: int) -> tuple[int, int]:
 
 
 class Program:
-    """Recognises processes that run the controllee's program."""
+    """Recognises processes that run the scheduler's program."""
 
     def __init__(self, argv: Sequence[str]) -> None:
         self._words = [os.fsencode(word) for word in argv]
@@ -120,7 +120,7 @@ class ForeignWatch:
     """Must be created inside a running loop."""
 
     def __init__(self, argv: Callable[[], tuple[str, ...]], tell: Callable[[int], None]) -> None:
-        """`argv()`: the controllee's; empty if we start no program. `tell(pid)` is called after a
+        """`argv()`: the scheduler's; empty if we start no program. `tell(pid)` is called after a
         change; 0 = there is none any more.
         """
         self._argv = argv

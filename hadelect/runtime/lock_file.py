@@ -4,11 +4,11 @@
     lock-17_term-65_…      the lock itself: all is in its name (core/lock.py)
     list-65.2.json         the agreed configuration that this name names
 
-Law 1: every look opens the directory anew, so that an NFS client asks its server.
-Law 2: a lock is made once, by an operator or by the first member of a new pool. That member must
-       know that all others see the same directory. Otherwise the file system may not be mounted,
-       and the member would lead beside the others.
-Law 3: only one thread waits for the file system, which may hang for hours; nothing waits for it.
+1. Every look opens the directory anew, so that an NFS client asks its server.
+2. A lock is made once, by an operator or by the first member of a new pool. That member must
+   know that all others see the same directory. Otherwise the file system may not be mounted,
+   and the member would lead beside the others.
+3. Only one thread waits for the file system, which may hang for hours; nothing waits for it.
 """
 
 import asyncio
@@ -34,8 +34,8 @@ from hadelect.core.lock import (
     MARKS,
     Answers,
     Claim,
+    FindClaim,
     Lock,
-    Look,
     Read,
     Remember,
     Rename,
@@ -186,7 +186,7 @@ class LockFiles:
 
     def carry_out(self, request: Request) -> Any:
         match request:
-            case Look():
+            case FindClaim():
                 return self._look()
             case Rename(old, new):
                 return self._rename(old, new)
@@ -361,7 +361,7 @@ class LockPort:
                 answer = self._files.carry_out(request)
                 request = answers.send((answer, boottime_ms()))
         except StopIteration as end:
-            return [Received(LOCK, said) for said in end.value]
+            return [Received(LOCK, one) for one in end.value]
         except OSError as error:
             because = str(error) if isinstance(error, LockError) else f"HAD_LOCK_FILE: {error}"
             return [PeerRefused(LOCK, because, lacks_state=self._files.lacks_state())]

@@ -1,7 +1,7 @@
 """One running member: builds its parts, starts them and stops them in order.
 
-Law: this file never touches the process itself (signals and exit codes belong to daemon.py), so
-     that several members can live in one process, as they do in tests.
+This file never touches the process itself (signals and exit codes belong to daemon.py), so
+that several members can live in one process, as they do in tests.
 """
 
 import asyncio
@@ -18,8 +18,7 @@ from grpc_health.v1.health import aio as health_aio
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 
 from hadelect import __version__
-from hadelect.config.checks import TWO_VOTERS
-from hadelect.config.errors import printable
+from hadelect.config.errors import is_about, printable
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
@@ -32,7 +31,7 @@ from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.state import Decision, State
 from hadelect.core.text import change, explained, happening, line, stranger, unfenced
 from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis, Name, Role, Rules
-from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
+from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver
@@ -78,7 +77,7 @@ from hadelect.runtime.service_address import Keeper, KeeperDeps
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.collector_ad import CollectorAd
-from hadelect.runtime.telemetry.history import History, HistoryReader
+from hadelect.runtime.telemetry.history import History, HistoryReader, entry_for
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.runtime.telemetry.recorder import recorder_of
@@ -91,7 +90,7 @@ FAREWELL_SECONDS = 0.5  # For the streams to send their last messages.
 
 
 def same_run(one: Controllee, other: Controllee) -> bool:
-    """Whether both are one run of the controllee, which still goes on."""
+    """Whether both are one run of the scheduler, which still goes on."""
     runs = other.state is ControlleeState.RUNNING
     return runs and (one.pid, one.since) == (other.pid, other.since)
 
@@ -136,7 +135,7 @@ class Member:
         self.config = prepared.config
         self._reloads = Reloader(self, around.read or (lambda: prepared.config))
         self._config_changed = asyncio.Event()
-        self._runs_with = (Controllee(), self.config)  # A controllee, and what it was started with.
+        self._runs_with = (Controllee(), self.config)  # A scheduler, and what it was started with.
         self._refused_reload = ""  # Why the last reload was refused; "" = it was not.
         self.wire = wire = Wire(rules.me, rules.identity, prepared.config.digest)
         life, copies = secrets.token_hex(8), prepared.config.replication
@@ -152,9 +151,9 @@ class Member:
         )
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         config = prepared.config
-        said = prepared.membership.warning  # `_file_differs` says it as long as it is true.
-        warnings = tuple(text for text in config.warnings if text != said)
-        self._facts = Facts(rules, __version__, config.digest, file_of(config), warnings)
+        file_differs = prepared.membership.warning  # `_file_differs` says it as long as it is true.
+        self._file_warnings = tuple(text for text in config.warnings if text != file_differs)
+        self._facts = Facts(rules, __version__, config.digest, file_of(config))
         self.watchers = Watchers(rules, self.status)
         self._drill = self._new_drill()
         deps = CommandDeps(
@@ -388,7 +387,7 @@ class Member:
         self._addresses_changed()
 
     def output(self, stream: str, line: str) -> None:
-        """Log one line of the controllee or of the supervisor."""
+        """Log one line of the scheduler or of the supervisor."""
         name = self.rules.identity.controllee
         self.log.output(stream if stream == "supervisor" else f"{name} {stream}", line)
 
@@ -398,8 +397,8 @@ class Member:
         digests = {link.name: link.config_digest for link in links}
         own = (self._not_agreed(), self._refused_reload, tls.ends_soon(self._prepared.tls))
         files = (self.log.trouble, self._prepared.history.trouble)
-        warnings = [
-            *self._still_true(self._facts.warnings),
+        warnings: list[str | TaggedWarning] = [
+            *self._still_true(self._file_warnings),
             *filter(None, own + files),
             *filter(None, self._address.warnings if self._address else ()),
             *self._for_next_start(),
@@ -423,10 +422,12 @@ class Member:
             row.proved_at = self._prepared.proofs.passed.get(row.member, 0)
         return reply
 
-    def _still_true(self, warnings: tuple[str, ...]) -> list[str]:
+    def _still_true(self, warnings: Iterable[str]) -> list[str]:
         """Without the warning of two voters, if only an outdated file has so few."""
         is_outdated = len(self.rules.voters) > len(self._facts.file.voters)
-        return [text for text in warnings if not (is_outdated and TWO_VOTERS in text)]
+        return [
+            text for text in warnings if not (is_outdated and is_about(text, "HAD_ARBITRATION"))
+        ]
 
     def _file_differs(self) -> str:
         """How the file differs from what is in force, with the remedy; "" = it does not."""
@@ -455,7 +456,7 @@ class Member:
         self.wire.tell_of_file(own_file_difference(self._facts, self.driver.state))
 
     def _for_next_start(self) -> list[str]:
-        """What a reload has changed and the running controllee was started without."""
+        """What a reload has changed and the running scheduler was started without."""
         running, config = self._runs_with
         if config is self.config or not same_run(running, self.driver.state.controllee):
             return []
@@ -512,15 +513,12 @@ class Member:
         if self._has_lists_in_force():  # What differs in the lists is in force already.
             self.config = with_agreed_lists(config, found.config)
             outcome = outcome.with_agreed_lists()
-        self._facts = replace(
-            self._facts,
-            config_digest=config.digest,
-            warnings=(*config.warnings, *waiting),
-        )
+        self._facts = replace(self._facts, config_digest=config.digest)
+        self._file_warnings = (*config.warnings, *waiting)
         if self._supervisor is not None:
             self._supervisor.adjust(config, found.program)
         late = bool(waiting or kept or self._for_next_start())
-        event = Reloaded(own, outcome.text, warning=late)
+        event = Reloaded(own, outcome.text, warning=late, unchanged=not outcome.differences)
         self.driver.reloaded(event, outcome.operator)
         self.metrics.reload_failed.set(0)
         self._refused_reload = ""
@@ -561,8 +559,8 @@ class Member:
         return led is not None and self.driver.now < led.authority_until
 
     def _page(self) -> str:
-        told = explain(self.rules, self.driver.state, self.driver.now)
-        return page(self.status(), map(explained, told))
+        reasons = explain(self.rules, self.driver.state, self.driver.now)
+        return page(self.status(), map(explained, reasons))
 
     def _explain(self) -> dict[str, Any]:
         state, now = self.driver.state, self.driver.now
@@ -587,7 +585,7 @@ class Member:
 
 # --- Its reports of every change: to the log, the history, the metrics and systemd ---
 #
-# Law: only changes are reported, after they have happened, and nothing here delays the event loop.
+# Only changes are reported, after they have happened, and nothing here delays the event loop.
 
 
 @dataclass(frozen=True, slots=True)
@@ -614,26 +612,19 @@ class EventLog(Observer):
             log.debug("; ".join((happening(event), *done)))
 
     def emit(self, effect: Emit, operator: str) -> None:
-        told = change(effect)
-        cause = effect.cause.value if effect.cause else ""
-        fields = {"role": effect.role.value, "term": effect.term, "cause": cause}
-        say = self._readers.log.warning if effect.warning else self._readers.log.info
-        say(told, **fields)
-        entry = {
-            "time": wall_clock(),
-            "member": self.rules.me,
-            "term": effect.term,
-            "role": effect.role.value,
-            "was": effect.was.value if effect.was else None,
-            "cause": cause or None,
-            "because": effect.because,
-            "operator": printable(operator[:100]) or None,
-        }
+        sentence = change(effect)
+        entry = entry_for(effect, wall_clock(), self.rules.me, printable(operator[:100]))
+        write = self._readers.log.warning if effect.warning else self._readers.log.info
+        write(
+            sentence,
+            **{key: entry[key] for key in ("role", "term", "event")},
+            cause=entry["cause"] or "",
+        )
         self._readers.history.append(entry)
-        self._readers.metrics.told(effect)
+        self._readers.metrics.count_event(effect)
         if effect.was is not effect.role:
             # systemd takes a second line as a command.
-            self._readers.systemd.status(printable(told))
+            self._readers.systemd.status(printable(sentence))
 
     def stepped(self, old: State, new: State) -> None:
         self._readers.metrics.stepped(old, new)
@@ -647,9 +638,9 @@ class EventLog(Observer):
 
 # --- Its gRPC server: Election for members, Control for operators, the standard health service ---
 #
-# Law: there is one server with two entrances, the HAD_LIST port and the Unix socket. Each method
-#      checks through which one a call came: members must use TCP, commands must use the socket.
-#      Calls of unknown methods are counted and dropped (transport.py).
+# There is one server with two entrances, the HAD_LIST port and the Unix socket. Each method
+# checks through which one a call came: members must use TCP, commands must use the socket.
+# Calls of unknown methods are counted and dropped (transport.py).
 
 ELECTION = "hadelect.v1.Election"
 # gRPC starts its threads with its first server. After each message they look for more work ten

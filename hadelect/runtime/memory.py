@@ -7,7 +7,7 @@ import json
 from typing import Any
 
 from hadelect.core.effects import Record
-from hadelect.core.frozen import asdict, dataclass, replace
+from hadelect.core.frozen import as_stored, dataclass, replace, stored_names
 from hadelect.core.vocabulary import MAX_TERM, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.supervisor import double_slot_file
 
@@ -61,7 +61,7 @@ def encode(memory: Memory) -> bytes:
 
 
 def _fields(record: Record) -> dict[str, Any]:
-    fields = asdict(record)
+    fields = as_stored(record)
     del fields["config"]
     return fields
 
@@ -89,8 +89,8 @@ def _record(body: dict[str, Any], number: int) -> Record:
     """`number`: the format of `body`. Every field of that format must be there: a missing one may
     have been a promise.
     """
-    known = {}
-    for name, default in asdict(Record()).items():
+    known, fields = {}, stored_names(Record)
+    for name, default in as_stored(Record()).items():
         if name == "config" or SINCE.get(name, 1) > number:
             continue
         if name not in body:
@@ -102,7 +102,7 @@ def _record(body: dict[str, Any], number: int) -> Record:
             raise ValueError(f"{name} is {value!r}")
         if name in TERMS and not 0 <= value <= MAX_TERM:
             raise ValueError(f"{name} is {value}, at most {MAX_TERM} can be")
-        known[name] = value
+        known[fields[name]] = value
     return Record(**known)
 
 
@@ -131,14 +131,14 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
         "number": config.number,
         "seats": now.seats,
         "lease_ms": now.lease_ms,
-        "hold": now.hold and asdict(now.hold),
+        "hold": now.hold and as_stored(now.hold),
         "before": before
         and {
             "members": [places.get(name, name) for name in before.members],
             "witnesses": [places.get(name, name) for name in before.witnesses],
             "seats": before.seats,
             "lease_ms": before.lease_ms,
-            "hold": before.hold and asdict(before.hold),
+            "hold": before.hold and as_stored(before.hold),
         },
     }
 
@@ -158,13 +158,18 @@ def _config(body: dict[str, Any], voters: Voters) -> PoolConfig:
     return PoolConfig(Term(term), number, now, before)
 
 
+def _hold(body: dict[str, Any]) -> Hold:
+    fields = stored_names(Hold)
+    return Hold(**{fields[key]: value for key, value in dict(body).items()})
+
+
 def _settings(
     body: dict[str, Any], members: tuple[Name, ...], witnesses: tuple[Name, ...]
 ) -> PoolSettings:
     seats, lease_ms = body["seats"], body["lease_ms"]
     if not isinstance(lease_ms, int) or len(set(seats)) != len(members + witnesses):
         raise ValueError(f"the agreed configuration has the lease {lease_ms!r} and seats {seats!r}")
-    hold = None if body["hold"] is None else Hold(**body["hold"])
+    hold = None if body["hold"] is None else _hold(body["hold"])
     if hold is not None and hold.holder not in members:
         raise ValueError(f"the pool is held by {hold.holder}, which is no member")
     return PoolSettings(members, witnesses, tuple(map(int, seats)), Millis(lease_ms), hold)

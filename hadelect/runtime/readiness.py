@@ -3,8 +3,8 @@
 <X>_READY is the administrator's command for that; it runs on standbys. condor_negotiator has a
 check of its own (collectors.py), which also moves it away from an empty collector.
 
-Law: nothing waits for the answer. A member that is not ready comes last in an election, but it
-     leads if there is no other.
+Nothing waits for the answer. A member that is not ready comes last in an election, but it
+leads if there is no other.
 """
 
 import asyncio
@@ -112,11 +112,11 @@ def _runs_negotiator(config: Config) -> bool:
 def why_not(config: Config, leader: str) -> str:
     """Runs in a thread. `leader`: its entry in HAD_LIST, or ""."""
     if config.ready is not None:
-        return _said_by(config.ready, config, leader)
+        return _answer_of(config.ready, config, leader)
     return collectors.lacks_ads(config.me, config.members) if leader else UNKNOWN
 
 
-def _said_by(command: ErrandSpec, config: Config, leader: str) -> str:
+def _answer_of(command: ErrandSpec, config: Config, leader: str) -> str:
     """Exit 0 = ready; else the last line that the command prints says why not."""
     about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
     try:

@@ -1,11 +1,11 @@
 """A reload: reads the configuration again, in a thread, and applies what may change at run time.
 
-Law 1: nothing is read on the event loop, so that a file server that hangs delays no Alive.
-Law 2: one reload runs at a time. All requests during a reload share the next one, so that a storm
-       of signals causes two reloads.
-Law 3: all or nothing. If something cannot be used (a mistake in the file, an expired certificate, a
-       log that cannot be opened), the old configuration stays in force and the reason is reported.
-Law 4: a reload never moves the leader and never touches the controllee, even if it fails.
+1. Nothing is read on the event loop, so that a file server that hangs delays no Alive.
+2. One reload runs at a time. All requests during a reload share the next one, so that a storm
+   of signals causes two reloads.
+3. All or nothing. If something cannot be used (a mistake in the file, an expired certificate, a
+   log that cannot be opened), the old configuration stays in force and the reason is reported.
+4. A reload never moves the leader and never touches the scheduler, even if it fails.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from hadelect.supervisor.packets import Body
 
 # --- Which changes a reload may apply ---
 #
-# A change that would move the leader or touch the controllee waits for a restart, or for
+# A change that would move the leader or touch the scheduler waits for a restart, or for
 # `hadelect member`, and is reported. If a change would make members refuse each other, the whole
 # file is refused.
 
@@ -157,7 +157,7 @@ def reloaded(old: Config, new: Config) -> Config:
 
 
 def _starts_program(old: Config, new: Config) -> bool:
-    """Whether we start the controllee ourselves, before and after. Else a change of its program
+    """Whether we start the scheduler ourselves, before and after. Else a change of its program
     needs a supervisor of the other kind.
     """
     return old.controllee.external is None and new.controllee.external is None
@@ -196,7 +196,7 @@ class Found:
     differences: tuple[Difference, ...]
     pair: KeyPair | None
     log: log.Sink
-    program: Body | None = None  # What the next start of the controllee runs, if that has changed.
+    program: Body | None = None  # What the next start of the scheduler runs, if that has changed.
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,15 @@
 """HAD's connection to the replication daemon on the same host: one stream over a Unix socket.
 
-Law 1: either side may restart alone. Unanswered requests are sent again. Each stream begins with
-       what the daemon must know about the leadership.
-Law 2: if nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
-       counts as not answering. Its copy keeps its version, but is not ready. It stops being ready
-       after OVERDUE_SECONDS already: no first start relies on an old report.
-Law 3: every command ends: done, failed, or unknown because the daemon is silent.
-Law 4: the daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
-       this process.
-Law 5: the daemon copies to the members that the pool has agreed on, wherever they say that their
-       own daemons listen. REPLICATION_LIST counts for members that have not said it yet.
+1. Either side may restart alone. Unanswered requests are sent again. Each stream begins with
+   what the daemon must know about the leadership.
+2. If nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
+   counts as not answering. Its copy keeps its version, but is not ready. It stops being ready
+   after OVERDUE_SECONDS already: no first start relies on an old report.
+3. Every command ends: done, failed, or unknown because the daemon is silent.
+4. The daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
+   this process.
+5. The daemon copies to the members that the pool has agreed on, wherever they say that their
+   own daemons listen. REPLICATION_LIST counts for members that have not said it yet.
 """
 
 import asyncio
@@ -29,12 +29,12 @@ from hadelect.core.events import (
     Event,
     Received,
     ReplicaChanged,
-    ReplicationSaid,
+    ReplicationLogged,
 )
 from hadelect.core.frozen import dataclass, replace
 from hadelect.core.messages import Hello
-from hadelect.core.replica_gate import UNKNOWN_YET, led_before, newest_heard, told_of
-from hadelect.core.replication.events import Told
+from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
+from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.state import State
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Millis, Name, Outcome, Rules
@@ -88,7 +88,7 @@ class ReplicationClient(Observer):
         self._reported = UNKNOWN_YET  # The daemon's last report.
         self._replica = UNKNOWN_YET  # What the core was told last.
         self._outbox: asyncio.Queue[pb.FromHad] | None = None  # Of the present stream, if any.
-        self._told: pb.Told | None = None  # The last Told on this stream.
+        self._update: pb.Told | None = None  # The last LeaderUpdate on this stream.
         self._daemons: pb.Daemons | None = None  # The last Daemons on this stream.
         self._addresses = dict(deps.listed)
         self._answers = False  # The daemon has answered on this stream.
@@ -129,10 +129,10 @@ class ReplicationClient(Observer):
         if daemons != self._daemons:
             self._daemons = daemons
             self._say(self._envelope(daemons=daemons))
-        told = put_told(told_of(self._deps.rules(), state))
-        if told != self._told:
-            self._told = told
-            self._say(self._envelope(told=told))
+        update = put_leader_update(leader_update(self._deps.rules(), state))
+        if update != self._update:
+            self._update = update
+            self._say(self._envelope(told=update))
 
     def _all_daemons(self) -> pb.Daemons:
         rules = self._deps.rules()
@@ -218,17 +218,17 @@ class ReplicationClient(Observer):
             overdue = loop.call_later(OVERDUE_SECONDS, self._overdue)
             try:
                 async with asyncio.timeout(SILENT_SECONDS):
-                    said = await call.read()
+                    message = await call.read()
             finally:
                 overdue.cancel()
-            if not isinstance(said, bytes):
+            if not isinstance(message, bytes):
                 return
-            self._take(parsed(said))
+            self._take(parsed(message))
             self._answers = True
 
     def _begin(self) -> None:
         """Begin a stream: the members, the leadership, then all unanswered commands."""
-        self._outbox, self._told, self._daemons = asyncio.Queue(), None, None
+        self._outbox, self._update, self._daemons = asyncio.Queue(), None, None
         self._tell(self._deps.look())
         for run in self._asked.values():
             self._say(self._request_for(run))
@@ -247,22 +247,24 @@ class ReplicationClient(Observer):
         pool = rules.identity.pool
         return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
 
-    def _take(self, said: pb.ToHad) -> None:
+    def _take(self, message: pb.ToHad) -> None:
         """Handle one message. Raises ProtocolError."""
-        if said.HasField("replica"):
-            self._reported = take_replica(said.replica)
+        if message.HasField("replica"):
+            self._reported = take_replica(message.replica)
         self._changed(self._reported)  # Any message renews the last report.
-        match said.WhichOneof("message"):
+        match message.WhichOneof("message"):
             case "done":
-                because = words(said.done.because, "because")
-                self._end(said.done.id, Outcome.DONE, because)
+                because = words(message.done.because, "because")
+                self._end(message.done.id, Outcome.DONE, because)
             case "failed":
-                because = words(said.failed.because, "because")
-                self._end(said.failed.id, Outcome.FAILED, because)
+                because = words(message.failed.because, "because")
+                self._end(message.failed.id, Outcome.FAILED, because)
             case "counts":
-                self._counting.count(said.counts)
+                self._counting.count(message.counts)
             case "said":
-                self._hear(ReplicationSaid(words(said.said.because, "said"), said.said.warning))
+                self._hear(
+                    ReplicationLogged(words(message.said.because, "said"), message.said.warning)
+                )
             case _:
                 pass  # The report, or a message of a later version.
 
@@ -306,16 +308,16 @@ def parsed(data: bytes) -> pb.ToHad:
         raise ProtocolError("not a word of a replication daemon") from None
 
 
-def put_told(told: Told) -> pb.Told:
+def put_leader_update(update: LeaderUpdate) -> pb.Told:
     """Turn it into protobuf."""
     return pb.Told(
-        leader=told.leader or "",
-        term=told.term,
-        leads=told.leads,
-        started=told.started,
-        stopped=told.stopped,
-        since=told.since,
-        leaving=told.leaving,
+        leader=update.leader or "",
+        term=update.term,
+        leads=update.leads,
+        started=update.started,
+        stopped=update.stopped,
+        since=update.since,
+        leaving=update.leaving,
     )
 
 

@@ -1,7 +1,7 @@
 """Everything that can refuse the start, before the member runs. All checks run, and all problems
 are reported together.
 
-Law: nothing here waits for a peer. If the start is refused, everything opened here is closed again.
+Nothing here waits for a peer. If the start is refused, everything opened here is closed again.
 """
 
 import contextlib

@@ -23,13 +23,13 @@ LAST_SECONDS = 5.0  # For a writer thread that has nothing to write.
 
 # --- The file of the record ---
 #
-# Law 1: if the file is missing, this is a new member. If the file is damaged, the start is refused.
-#        The file is never reset silently.
-# Law 2: the voters' list in force is on disk; the configuration only proposes a list.
-# Law 3: once the member runs, only the writer's thread touches the disk, in the order of the
-#        requests. Of several records that wait, only the newest is written: it holds all that the
-#        older ones held.
-# Law 4: a restored copy does not count as memory. LastWrite knows which record is the newest.
+# 1. If the file is missing, this is a new member. If the file is damaged, the start is refused.
+#    The file is never reset silently.
+# 2. The voters' list in force is on disk; the configuration only proposes a list.
+# 3. Once the member runs, only the writer's thread touches the disk, in the order of the
+#    requests. Of several records that wait, only the newest is written: it holds all that the
+#    older ones held.
+# 4. A restored copy does not count as memory. LastWrite knows which record is the newest.
 
 IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own user.
 PREFIX = "hadelect-record-"  # Of the names of LastWrite's files.
@@ -171,8 +171,12 @@ class Store:
             if voters and record:
                 # The list of the file holds again. If it is another one, the old pool may still
                 # run: this member must listen for it, like one that has lost its record.
-                forgetful = record.forgetful or voters != self.found.voters
-                record = replace(record, config=None, forgetful=forgetful, mode="")
+                started_without_record = (
+                    record.started_without_record or voters != self.found.voters
+                )
+                record = replace(
+                    record, config=None, started_without_record=started_without_record, mode=""
+                )
             if (self.voters, record) != (self.found.voters, self.found.record):
                 # An old record does not become current.
                 boot = self._boot_id if self.current else ""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Config, ControlleeSpec, ErrandSpec
-from hadelect.core.effects import Cancel, ChangeTerm, End, Extend, Run, Start, Stop
+from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from hadelect.supervisor.spec import External
 
 
-LINES_SHOWN, WORDS_SHOWN = 3, 150  # Of the controllee's stderr, and characters of each line.
+LINES_SHOWN, WORDS_SHOWN = 3, 150  # Of the scheduler's stderr, and characters of each line.
 
 
 class AsyncClock:
@@ -79,7 +79,7 @@ def released(body: Body) -> ControlleeChanged:
 
 
 def ended(term: Term, body: Body) -> ControlleeChanged:
-    """The controllee ended without our order. Raises JunkError."""
+    """The scheduler ended without our order. Raises JunkError."""
     return ControlleeChanged(
         term,
         ControlleeState.STOPPED,
@@ -90,9 +90,9 @@ def ended(term: Term, body: Body) -> ControlleeChanged:
 
 
 def with_stderr(because: str, lines: Iterable[str]) -> str:
-    """Why the controllee ended, with its last words; they may hold any characters."""
-    said = " / ".join(printable(line)[:WORDS_SHOWN] for line in lines)
-    return f"{because}; stderr: {said}" if said else because
+    """Why the scheduler ended, with its last words; they may hold any characters."""
+    text = " / ".join(printable(line)[:WORDS_SHOWN] for line in lines)
+    return f"{because}; stderr: {text}" if text else because
 
 
 def stop_failed(body: Body) -> ControlleeChanged:
@@ -104,7 +104,7 @@ def stop_failed(body: Body) -> ControlleeChanged:
 def program_body(config: Config) -> Body:
     """What a start runs.
 
-    Raises ValueError, with the remedy, if the controllee's user does not exist. The user is looked
+    Raises ValueError, with the remedy, if the scheduler's user does not exist. The user is looked
     up here: a directory service may hang, and the supervisor must not.
     """
     controllee = config.controllee
@@ -150,7 +150,7 @@ def configure_body(config: Config) -> Body:
 
 
 def adjust_body(config: Config, program: Body | None) -> Body:
-    """The part of the configuration that a reload may change while the controllee runs."""
+    """The part of the configuration that a reload may change while the scheduler runs."""
     return {"do": "adjust", **_ending(config.controllee), **(program or {})}
 
 
@@ -284,7 +284,7 @@ class Errands:
         self._environment: dict[str, str] = {}  # For all commands.
         self._of_probe: list[list[str]] = []
         self._user: Body | None = None  # Runs the probe.
-        self.probed_pid = 0  # The controllee's.
+        self.probed_pid = 0  # The scheduler's.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
         self._is_lost = False
 
@@ -348,7 +348,7 @@ class Errands:
             self._over(errand, "the supervisor is gone")
 
     def _environment_for(self, run: Run) -> list[list[str]]:
-        told = {
+        variables = {
             **self._environment,
             "HADELECT_TERM": str(run.term),
             "HADELECT_HOOK": run.errand.value,
@@ -357,7 +357,7 @@ class Errands:
             "HADELECT_NEW_LEADER": run.new or "",
             "HADELECT_PLANNED": "1" if run.cause in PLANNED else "0",
         }
-        return [list(pair) for pair in told.items()]
+        return [list(pair) for pair in variables.items()]
 
     def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
@@ -419,7 +419,7 @@ class SupervisorClient:
     ) -> None:
         """Must be created inside a running loop. `fd` comes from HADELECT_SUPERVISOR_FD.
 
-        `on_output(stream, line)`: a line of the controllee (stdout, stderr) or of the supervisor.
+        `on_output(stream, line)`: a line of the scheduler (stdout, stderr) or of the supervisor.
         `on_lost()`: the supervisor is gone, or its tree is unknown to us; the daemon must end.
         `on_error(text)`: an operator must put something right; the daemon must end with 78.
         """
@@ -431,7 +431,7 @@ class SupervisorClient:
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(fd, self._on_readable)
         self._pidfd = -1
-        self._external: External | None = None  # Set if another manager runs the controllee.
+        self._external: External | None = None  # Set if another manager runs the scheduler.
         self._fence: Fence | None = None
         self._ending: KillLoop | None = None  # Set while the daemon itself kills the tree.
         self._term = Term(0)  # Term of the tree that may run; 0 = none.
@@ -458,7 +458,7 @@ class SupervisorClient:
     def configure(self, config: Config) -> None:
         """Send the configuration. The answer is SupervisorReady, OrphanStillRunning or on_error.
 
-        Raises ValueError, with the remedy, if the controllee's user does not exist.
+        Raises ValueError, with the remedy, if the scheduler's user does not exist.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         body = configure_body(config)
@@ -467,7 +467,7 @@ class SupervisorClient:
         self.errands.configure(config)
 
     def adjust(self, config: Config, program: Body | None = None) -> None:
-        """Apply a reload; the controllee and running commands go on. The next start runs `program`,
+        """Apply a reload; the scheduler and running commands go on. The next start runs `program`,
         or what was configured before.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
@@ -498,7 +498,7 @@ class SupervisorClient:
             self._expect(effect.deadline)
         self._send({"do": "extend", "term": effect.term, "deadline": effect.deadline})
 
-    def stop(self, effect: Stop) -> None:
+    def stop(self, effect: EndLeadership) -> None:
         if effect.kill and effect.term == self._term:
             self._expect(self._acks.deadline)
         self._send(stop_body(effect.term, effect.because, kill=effect.kill))
@@ -509,7 +509,7 @@ class SupervisorClient:
             self._titles.add(effect.to)
         self._send({"do": "retitle", "term": effect.term, "to": effect.to})
 
-    def end(self, effect: End) -> None:
+    def end(self, effect: EndRun) -> None:
         self._was_ended = True
         self._send({"do": "end", "term": effect.term})
 
@@ -566,7 +566,7 @@ class SupervisorClient:
             self._woke_late = True
             self._watch = self._loop.call_later(LATE_MS / 1000, self._on_due)
         else:
-            self._kill(f"no acknowledgement of supervisor and init for {self._acks.patience_ms} ms")
+            self._kill(f"no answer of the supervisor for {self._acks.patience_ms} ms")
 
     def _kill(self, because: str) -> None:
         """Kill the tree through the daemon's own fence, and ask the supervisor to do the same."""
@@ -720,8 +720,8 @@ class SupervisorClient:
         elif self._ending is None and self._term and term in self._titles:
             for output in self._outputs:
                 output.read_rest()
-            told, said = ended(self._term, body), () if self._was_ended else self._stderr
-            self._over(replace(told, because=with_stderr(told.because, said)))
+            event, stderr = ended(self._term, body), () if self._was_ended else self._stderr
+            self._over(replace(event, because=with_stderr(event.because, stderr)))
 
     def _hear_refused(self, body: packets.Body) -> None:
         what, term = body.get("what"), number(body, "term")

@@ -181,8 +181,8 @@ class Command:
             how = f"ended by signal {self._code - 128}"
         else:
             how = f"ended with exit code {self._code}"
-        said = self._last_line()
-        return f"{how} ({said})" if said else how
+        output = self._last_line()
+        return f"{how} ({output})" if output else how
 
     def _last_line(self) -> str:
         if self._output < 0:
@@ -321,7 +321,7 @@ class ChildReaper:
 # --- The daemon's limit of open files ---
 #
 # systemd's soft limit of 1024 is for programs that use select(). A thousand status watchers need
-# more. Programs that the daemon starts get the original limit. The controllee is not among them:
+# more. Programs that the daemon starts get the original limit. The scheduler is not among them:
 # the supervisor starts it.
 
 MAX_OPEN_FILES = 65_536  # Some hard limits are a billion; closing so many one by one takes minutes.

@@ -151,9 +151,9 @@ class CommandRunner:
             return
         if packet is not None:
             running.is_reported = True
-            said = {k: packet.body[k] for k in ("end", "number", "because", "output")}
+            body = {k: packet.body[k] for k in ("end", "number", "because", "output")}
             if not running.is_orphan:
-                self._report(running.id, **said)
+                self._report(running.id, **body)
         elif mask & GONE:
             self._loop.unwatch(running.channel.fileno())
 
@@ -194,9 +194,9 @@ class CommandRunner:
             because = "not dead 1 s after SIGKILL"
             self._report(running.id, end="limit", number=0, because=because, output="")
 
-    def _report(self, command: int, **said: object) -> None:
+    def _report(self, command: int, **body: object) -> None:
         if self._send:
-            self._send({"do": "ran", "id": command, **said}, ())
+            self._send({"do": "ran", "id": command, **body}, ())
 
 
 # --- The process that watches over one command ---
@@ -294,10 +294,10 @@ class CommandMonitor:
         self._loop.watch(self._exec_pipe, lambda _: self._on_exec())
 
     def _on_exec(self) -> None:
-        said = os.read(self._exec_pipe, 16)
+        data = os.read(self._exec_pipe, 16)
         self._loop.unwatch(self._exec_pipe)
-        if said:
-            number = int(said)
+        if data:
+            number = int(data)
             self._report(
                 "unable", number, f"cannot run {self._command.argv[0]}: {os.strerror(number)}"
             )
@@ -368,8 +368,8 @@ class CommandMonitor:
             if not self._read():
                 break
         output = self._tail.decode("utf-8", "replace").strip()
-        said: packets.Body = {"end": end, "number": number, "because": because, "output": output}
-        packets.send(self._channel, {"do": "ran", **said})
+        body: packets.Body = {"end": end, "number": number, "because": because, "output": output}
+        packets.send(self._channel, {"do": "ran", **body})
         os._exit(0)
 
 

@@ -42,7 +42,7 @@ _RETRY_MS = 1000  # Until a `leftover` is reported again, and a fork is tried ag
 
 
 class ControlleeManager:
-    """Obeys the daemon's commands about the controllee, and reports what becomes of it."""
+    """Obeys the daemon's commands about the scheduler, and reports what becomes of it."""
 
     def __init__(
         self,
@@ -225,13 +225,13 @@ class ControlleeManager:
         """Why `term` cannot start now; "" if it can."""
         tree = self._tree
         if tree and tree.kill_loop:
-            return "the tree before it is not gone yet"
+            return "the scheduler before it is not gone yet"
         if tree and tree.term:
             return f"term {tree.term} runs here"
         if because := self._terms.refusal(term):
             return because
         if tree is None:
-            return "there is no init to start it"
+            return "there is no guard process to start it"
         return "its deadline has passed" if deadline <= boottime_ms() else ""
 
     def _watch_deadline(self, tree: Tree) -> None:
@@ -243,7 +243,7 @@ class ControlleeManager:
             if boottime_ms() < tree.deadline + _GUARD_MS:
                 self._watch_deadline(tree)
                 return
-            tree.end_reason = "its deadline passed and its init did not act"
+            tree.end_reason = "its deadline passed and its guard process did not act"
             self._kill(tree)
 
         self._loop.at(tree.deadline + _GUARD_MS, check)
@@ -256,7 +256,7 @@ class ControlleeManager:
         elif tree is None or not tree.term:
             self.report("extended", term=term, deadline=deadline)
         elif tree.kill_loop or tree.end_reason:  # Killed by us, or by the init.
-            self._refuse("extend", term, "its tree is being killed")
+            self._refuse("extend", term, "it is being killed")
         else:
             is_sooner, tree.deadline = deadline < tree.deadline, deadline
             if is_sooner:  # After a reload: our timer is set to the later one.
@@ -359,7 +359,7 @@ class ControlleeManager:
             self._announced_init = -1
             self._retry_later()
         elif tree and not tree.is_orphan:
-            because = f"its tree (init {tree.pid}) is not dead 1 s after SIGKILL"
+            because = f"its processes (below pid {tree.pid}) are not dead 1 s after SIGKILL"
             because += why_not_gone(tree.fence)
             self.report("stop_failed", term=tree.term, because=because)
 
@@ -378,14 +378,14 @@ class ControlleeManager:
             self._terms.release(tree.term)
             self._report_released(tree.term, tree.stop_reason)
         elif tree.term:
-            told = {"term": tree.term, "because": because, "asked": False}
-            self.report("stopped", (), **told, **tree.faults)
+            body = {"term": tree.term, "because": because, "asked": False}
+            self.report("stopped", (), **body, **tree.faults)
         elif tree.end_reason:
             self.report("warned", because=f"{tree.end_reason}: it was killed")
         tree.close()
         if tree.stop_reason and not tree.is_orphan:
             self._loop.after(_PAUSE_MS, self._get_ready)
-        else:  # The controllee may be restarted here, or the tree was only warm.
+        else:  # The scheduler may be restarted here, or the tree was only warm.
             self._get_ready()
 
     def _report_released(self, term: int, because: str) -> None:
@@ -411,14 +411,14 @@ def _remove_address(ip: bytes) -> None:
 
 # --- Terms and secrets ---
 #
-# 1. Each leadership has one secret. Until the secret is revealed the controllee may start again
+# 1. Each leadership has one secret. Until the secret is revealed the scheduler may start again
 #    under its term (local restarts). After that, no term up to this one ever starts here.
 # 2. The secret belongs to a term from its first start on. A term never outlives the daemon that won
 #    it.
 
 
 class Terms:
-    """Knows which terms may still start a controllee here, and the secret that proves their end."""
+    """Knows which terms may still start a scheduler here, and the secret that proves their end."""
 
     __slots__ = ("released", "revealed", "secret", "term")
 

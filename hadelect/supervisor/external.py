@@ -1,10 +1,10 @@
-"""A controllee that another manager (systemd, say) runs: its fence, and its init.
+"""A scheduler that another manager (systemd, say) runs: its fence, and its init.
 
-The fence kills the controllee's cgroup, or runs KILL and asks STATUS.
+The fence kills the scheduler's cgroup, or runs KILL and asks STATUS.
 
 1. It kills the unit *and* our init with its commands: a START that still runs must not start again
    what has just been killed.
-2. An empty cgroup is proof only if this fence knows that the controllee ran in it. Else the unit's
+2. An empty cgroup is proof only if this fence knows that the scheduler ran in it. Else the unit's
    name may be wrong, or the manager may be about to start it (the processes seen there may have
    been its ExecStartPre).
 3. An answer of STATUS is proof only if it was asked after the end of START and of KILL or STOP.
@@ -17,8 +17,8 @@ The fence kills the controllee's cgroup, or runs KILL and asks STATUS.
 
 (*) Or unknown, if that KILL or STOP exited with 0.
 
-`asks_status_first`: the controllee should be stopped already (hadelect has just started, or the
-controllee has ended by itself). So STATUS is asked before KILL or STOP.
+`asks_status_first`: the scheduler should be stopped already (hadelect has just started, or the
+scheduler has ended by itself). So STATUS is asked before KILL or STOP.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class ExternalFence:
         self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
         self._kill_command: Command | None = None  # KILL or STOP, while it runs.
-        self._kill_will_count = False  # When it began, nothing of ours could start the controllee.
+        self._kill_will_count = False  # When it began, nothing of ours could start the scheduler.
         self._kill_code: int | None = None  # The exit code of the last one that counts.
         self._was_killed = False  # One that counts has ended.
         self._status_command: Command | None = None
@@ -78,7 +78,7 @@ class ExternalFence:
         self._kill_failed = False
         self._retry_at = 0  # KILL or STOP is not repeated before this instant.
         self.term = 0
-        self.was_running = False  # The controllee is known to have run in the cgroup.
+        self.was_running = False  # The scheduler is known to have run in the cgroup.
         self.was_found = False  # Something ran in the cgroup, or STATUS said so.
         self.asks_status_first = False
         self.because = ""  # Why it is not gone, by the last check.
@@ -155,18 +155,18 @@ class ExternalFence:
             self._status_command = self._ask()
         if not self._status_command.has_ended():
             return False
-        said, words = self._status_command.code, self._status_command.describe_end()
+        code, words = self._status_command.code, self._status_command.describe_end()
         self.close()
         kill_worked = self._cgroup_fence is not None and self._was_killed and self._kill_code == 0
-        if said == STOPPED or (kill_worked and said != RUNS):
+        if code == STOPPED or (kill_worked and code != RUNS):
             return True
         self.because = f"STATUS {words}"
-        self.was_found = self.was_found or said == RUNS
+        self.was_found = self.was_found or code == RUNS
         # KILL or STOP did not help. The deadline has passed anyway: use the longer limit.
         if self._was_killed:
             self._kill_failed = True
             self._retry_at = boottime_ms() + _RETRY_MS
-        if self._cgroup_fence and said == RUNS:
+        if self._cgroup_fence and code == RUNS:
             self.because += f", though {external.cgroup} is empty: is <X>_UNIT right?"
         self._was_killed = self.asks_status_first = False  # Begin again with KILL or STOP.
         return False
@@ -181,7 +181,7 @@ class ExternalFence:
 
 
 def was_found(fence: Fence) -> bool:
-    """Whether another manager's controllee was seen to run behind this fence."""
+    """Whether another manager's scheduler was seen to run behind this fence."""
     return isinstance(fence, ExternalFence) and fence.was_found
 
 
@@ -202,7 +202,7 @@ def add_external_fence(external: External | None, fence: Fence) -> Fence:
 
 
 def note_running(fence: Fence | None, term: int) -> None:
-    """Tell the fence that the controllee of `term` runs."""
+    """Tell the fence that the scheduler of `term` runs."""
     if isinstance(fence, ExternalFence):
         fence.was_running, fence.term = True, term
 
@@ -213,8 +213,8 @@ def note_running(fence: Fence | None, term: int) -> None:
 #    administrator's shell. What they start stays below it (or in its cgroup) and dies with it.
 # 2. At the deadline, without a supervisor, or on failure it uses the fence above until the end is
 #    verified, then ends. Until then it obeys no command.
-# 3. While it is warm the controllee must not run. If somebody else starts it this init ends, and
-#    the supervisor kills the controllee before it starts another init.
+# 3. While it is warm the scheduler must not run. If somebody else starts it this init ends, and
+#    the supervisor kills the scheduler before it starts another init.
 # 4. If STATUS contradicts the cgroup, this is reported once for every change, and the cgroup
 #    counts.
 
@@ -379,7 +379,7 @@ class ExternalInit(Init):
         self._next_status = self._loop.after(gap, self._ask_status)
 
     def _on_status_answer(self, *, runs: bool) -> None:
-        """A running controllee counts as stopped only when STATUS has said so twice."""
+        """A running scheduler counts as stopped only when STATUS has said so twice."""
         self._stopped_answers = 0 if runs else self._stopped_answers + 1
         if self._phase != RUNNING or runs or self._stopped_answers > 1:
             self._on_seen(runs=runs)
@@ -457,17 +457,17 @@ class ExternalInit(Init):
 
         `is_told`: its manager knows that it is stopped. Else the supervisor runs KILL first.
         """
-        said: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
-        packets.send(self._channel, {**said, "stopped": is_told})
+        body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
+        packets.send(self._channel, {**body, "stopped": is_told})
         os._exit(0)
 
     def _end(
         self, because: str, *, exec_failed: bool = False, lacks_state: bool = False
     ) -> NoReturn:
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
-        said: packets.Body = {"do": "ended", "because": because, **faults}
+        body: packets.Body = {"do": "ended", "because": because, **faults}
         if self._phase == WARM:
-            packets.send(self._channel, said)
+            packets.send(self._channel, body)
             os._exit(0)  # We have started nothing. If something runs, the supervisor kills it.
         fence = ExternalFence(self._external, None, self._children)
         fence.term, fence.was_running = self._term, self._phase == RUNNING
@@ -476,7 +476,7 @@ class ExternalInit(Init):
             kill_below()  # End START and what it has started before KILL runs.
         kill_loop = KillLoop(self._loop, fence, self._on_gone, lambda: None)
         kill_loop.kill()
-        packets.send(self._channel, said)
+        packets.send(self._channel, body)
         self._loop.unwatch(self._channel.fileno())
         self._cancel_timers()
         kill_loop.check()

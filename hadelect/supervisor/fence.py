@@ -40,7 +40,7 @@ KINDS = ("namespace", "cgroup", "subreaper")  # Best first: this is what `auto` 
 
 class NamespaceFence:
     """The kernel kills the other processes only when PID 1 has released its own memory. So we also
-    kill `first`, the controllee's first process: both then end at the same time.
+    kill `first`, the scheduler's first process: both then end at the same time.
     """
 
     __slots__ = ("_pidfd", "first")
@@ -116,7 +116,7 @@ class SubreaperFence:
 
 
 def _is_of_a_hook(pid: int) -> bool:
-    """Looks at the environment of its exec. A controllee never has this variable."""
+    """Looks at the environment of its exec. A scheduler never has this variable."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return any(entry.startswith(HOOK_MARK) for entry in file.read().split(b"\0"))

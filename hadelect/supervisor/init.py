@@ -1,6 +1,6 @@
 """The init: the first process of the tree. It kills the tree at its deadline.
 
-1. One init serves one run of the controllee. When the tree ends, for whatever reason, the init
+1. One init serves one run of the scheduler. When the tree ends, for whatever reason, the init
    ends, too. So the end of the init proves the end of the tree.
 2. It sends SIGKILL to everything when the deadline passes, when the supervisor is gone, or on
    command. It keeps root's credentials, and it never waits for another process before it kills.
@@ -118,8 +118,8 @@ class Init:
                 adopt_orphans()
             self._program.prepare()
         except OSError as error:
-            said = {"do": "unable", "because": str(error), "errno": error.errno or 0}
-            packets.send(self._channel, said)
+            body = {"do": "unable", "because": str(error), "errno": error.errno or 0}
+            packets.send(self._channel, body)
             os._exit(1)
         packets.send(self._channel, {"do": "prepared"})
 
@@ -145,7 +145,7 @@ class Init:
         state_lock.LockWaiter(self._loop, lock, self._launch, self._end).check()
 
     def _launch(self) -> None:
-        """Start the controllee: no other version of its state is being installed."""
+        """Start the scheduler: no other version of its state is being installed."""
         assert self._deadline
         self._main_pid, self._exec_pipe = self._program.start(self._term, self._deadline.due)
         self._loop.watch(self._exec_pipe, self._on_exec)
@@ -180,12 +180,12 @@ class Init:
     # --- Events of the tree ---
 
     def _on_exec(self, _: int) -> None:
-        said = os.read(self._exec_pipe, 16)
+        data = os.read(self._exec_pipe, 16)
         self._loop.unwatch(self._exec_pipe)
         os.close(self._exec_pipe)
         self._exec_pipe = -1
-        if said:
-            self._end(explain_exec_error(self._spec, said), exec_failed=True)
+        if data:
+            self._end(explain_exec_error(self._spec, data), exec_failed=True)
         self._report_main("started")
 
     def _on_no_exec(self) -> None:
@@ -249,17 +249,17 @@ class Init:
     ) -> NoReturn:
         """Send SIGKILL to everything first, then report why, then end."""
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
-        said: packets.Body = {"do": "ended", "because": because, **faults}
+        body: packets.Body = {"do": "ended", "because": because, **faults}
         if self._kind == "namespace":
             _signal(-1, signal.SIGKILL)  # All at once: no process can escape by a fork.
-            packets.send(self._channel, said)  # Now: while they die, we acknowledge no deadline.
+            packets.send(self._channel, body)  # Now: while they die, we acknowledge no deadline.
             _wait_for_all()
             os._exit(0)
         if self._kind == "cgroup":
-            packets.send(self._channel, said)  # The kill may end us, too.
+            packets.send(self._channel, body)  # The kill may end us, too.
             _kill_cgroup(self._cgroup)
         _kill_descendants()
-        if packets.send(self._channel, said) and self._kind == "subreaper":
+        if packets.send(self._channel, body) and self._kind == "subreaper":
             # Let it kill us: an orphan that comes to it before our end counts as foreign.
             time.sleep(_WAIT_FOR_KILL_S)
         os._exit(0)
@@ -312,9 +312,9 @@ def _signal(pid: int, number: int) -> None:
         return
 
 
-# --- Fork and exec of the controllee ---
+# --- Fork and exec of the scheduler ---
 #
-# 1. The controllee gets a session of its own, its user, /dev/null, two pipes and default signals,
+# 1. The scheduler gets a session of its own, its user, /dev/null, two pipes and default signals,
 #    and none of our descriptors. A pipe that closes at exec tells the init whether the exec
 #    succeeded.
 # 2. Its process is forked ahead of need. A start is one message through a pipe, then the exec.
@@ -331,7 +331,7 @@ REMEDIES = {
 
 
 class PreforkedProgram:
-    """The controllee's first process: `prepare` while the init is warm, then `start` once."""
+    """The scheduler's first process: `prepare` while the init is warm, then `start` once."""
 
     __slots__ = ("_err", "_error_pipe", "_ignored_signals", "_out", "_pid", "_spec", "_start_pipe")
 
@@ -409,8 +409,8 @@ def wait_for_start(start_end: int) -> tuple[int, int]:
     return int(message[0]), int(message[1])
 
 
-def explain_exec_error(spec: Spec, said: bytes) -> str:
+def explain_exec_error(spec: Spec, data: bytes) -> str:
     """The message for the errno in the pipe, with the remedy."""
-    number = int(said or b"0")
+    number = int(data or b"0")
     remedy = REMEDIES.get(number, "correct {name}").format(name=spec.controllee)
     return f"cannot run {spec.argv[0]}: {os.strerror(number)}; {remedy}"

@@ -1,7 +1,7 @@
 """The lock on the state directory, and the record that lets the next run find a leftover tree.
 
 1. The init is on record before it may start anything. The older of two slots (double_slot_file.py)
-   is overwritten in place, so that a full disk does not prevent a restart of the controllee.
+   is overwritten in place, so that a full disk does not prevent a restart of the scheduler.
 2. No process is killed for its pid alone: boot id, pid and start time must all match the record.
 """
 
@@ -146,7 +146,7 @@ def read(path: str) -> packets.Body:
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
     """A fence around everything that must end before this run takes part; None if there is nothing.
 
-    If another manager runs the controllee it is always asked, whatever the record says.
+    If another manager runs the scheduler it is always asked, whatever the record says.
     """
     left = recorded_leftover(spec.state_dir, reaper)
     if spec.external is None:
@@ -171,15 +171,15 @@ def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
         return None
     except double_slot_file.NewerError as error:
         raise ConfigurationError(
-            f"{path} {error}, or make sure that no controllee of an earlier life runs on this host"
+            f"{path} {error}, or make sure that no scheduler from the last run is left on this host"
             " and remove the file"
         ) from None
     except (OSError, ValueError) as error:
         if getattr(error, "errno", 0) in SHORTAGE_ERRNOS:
             raise
         raise ConfigurationError(
-            f"{path} cannot be read ({error}); make sure that no controllee of an earlier life "
-            "runs on this host, then remove the file"
+            f"{path} cannot be read ({error}); make sure that no scheduler from the last run "
+            "is left on this host, then remove the file"
         ) from None
     if boot != boot_id():
         return None

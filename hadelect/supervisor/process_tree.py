@@ -50,7 +50,7 @@ class Tree:
         self.pid = pid  # The init's, as the supervisor sees it.
         self.pidfd = pidfd_open(pid)
         self.channel = channel
-        self.outputs = outputs  # Read ends of the controllee's stdout and stderr.
+        self.outputs = outputs  # Read ends of the scheduler's stdout and stderr.
         self.cgroup = ""
         self.state_lock = state_lock.NONE  # The init's open file: we have it open, too.
         self.mounts = -1  # Its mount namespace; -1 = it has none of its own.
@@ -74,10 +74,10 @@ class Tree:
             self.fence.spared = children.expected
         return self.fence
 
-    # --- A controllee that another manager runs ---
+    # --- A scheduler that another manager runs ---
 
     def add_external_fence(self, spec: Spec, reaper: Reaper) -> None:
-        """Put a fence around the other manager's controllee, our init and its commands."""
+        """Put a fence around the other manager's scheduler, our init and its commands."""
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
@@ -132,7 +132,11 @@ class Tree:
 
     def why_ended(self, status: int | None) -> str:
         """`status`: the init's wait status, if it is known."""
-        ended = f"its init was ended by {describe_exit(status)}" if status else "its init ended"
+        ended = (
+            f"its guard process was ended by {describe_exit(status)}"
+            if status
+            else "its guard process ended"
+        )
         return self.end_reason or ended
 
     def close_outputs(self) -> None:
@@ -199,7 +203,7 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     reasons = []
     for kind in kinds:
         if kind == "subreaper" and not spec.may_be_unfenced:
-            reasons.append("subreaper: cannot be sure of the whole tree, which majority needs")
+            reasons.append("subreaper: cannot be sure of all processes, which majority needs")
             continue
         try:
             return _spawn_one(spec, kind, fence_factory)
@@ -208,7 +212,7 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
     raise NoFenceError(
-        f"HAD_FENCE_TREE = {spec.fence}: no fence for the controllee ({'; '.join(reasons)}); "
+        f"HAD_FENCE_TREE = {spec.fence}: no fence for the scheduler ({'; '.join(reasons)}); "
         "run hadelect as root, or in a container with CAP_SYS_ADMIN, "
         "or set HAD_ALLOW_UNFENCED = true"
     )
@@ -279,10 +283,10 @@ def _await_prepared(tree: Tree) -> None:
     poll = select.poll()
     poll.register(tree.channel.fileno(), select.POLLIN)
     if not poll.poll(_PREPARE_LIMIT_S * 1000):
-        raise ShortageError(f"the init was not prepared within {_PREPARE_LIMIT_S:g} s")
+        raise ShortageError(f"the guard process was not prepared within {_PREPARE_LIMIT_S:g} s")
     packet = packets.receive(tree.channel)
     if packet is None:
-        raise NoFenceError("the init ended")
+        raise NoFenceError("the guard process ended")
     if packet.do != "prepared":
         because = packets.prose(packet.body, "because")
         raise _error_of(packets.number(packet.body, "errno"), because)
@@ -296,7 +300,7 @@ def _fork(spec: Spec, kind: str, lock: int) -> Tree:
     ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     out, out_end, err, err_end = _pipes()
     if spec.user and os.geteuid() == 0:
-        for fd in (out_end, err_end):  # To open /dev/stdout the controllee's user must own it.
+        for fd in (out_end, err_end):  # To open /dev/stdout the scheduler's user must own it.
             os.fchown(fd, spec.user.uid, spec.user.gid)
     ends = (out_end, err_end)
     init = (
@@ -348,9 +352,9 @@ def _fork_namespace(init: Init) -> int:
         _run_middle_process(init, write_end)
     os.close(write_end)
     os.waitpid(middle, 0)
-    said = os.read(read_end, 256).decode()
+    data = os.read(read_end, 256).decode()
     os.close(read_end)
-    number, _, because = said.partition(" ")
+    number, _, because = data.partition(" ")
     if because or not number:
         raise _error_of(int(number or 0), because or "the fork into a PID namespace failed")
     return int(number)

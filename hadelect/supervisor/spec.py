@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     EnvironmentOf = Callable[[int], dict[str, str]]
 
-# systemd and condor_master address us with these. With them the controllee could speak in our name.
+# systemd and condor_master address us with these. With them the scheduler could speak in our name.
 NOT_FOR_CONTROLLEES = (
     *("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "MAINPID", "JOURNAL_STREAM"),
     *("LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "HADELECT_SUPERVISOR_FD"),
@@ -104,7 +104,7 @@ class Spec:
         return self.controllee.upper() == "NEGOTIATOR" or program.startswith("condor_")
 
     def adjust(self, body: Body) -> None:
-        """What a reload may change: how the controllee is stopped, and what the next start runs.
+        """What a reload may change: how the scheduler is stopped, and what the next start runs.
         Raises JunkError first of all.
         """
         stop_signal = number(body, "stop_signal")
@@ -121,7 +121,7 @@ class Spec:
     def _set_program(self, body: Body) -> None:
         """Raises JunkError first of all."""
         argv, environment, user = texts(body, "argv"), environment_pairs(body), optional_user(body)
-        self.argv = argv  # Empty on a witness, and if another manager runs the controllee.
+        self.argv = argv  # Empty on a witness, and if another manager runs the scheduler.
         self.environment = environment
         self.user = user
 
@@ -133,7 +133,7 @@ class Spec:
             )
 
     def environment_of(self, term: int) -> dict[str, str]:
-        """The controllee's environment in `term`."""
+        """The scheduler's environment in `term`."""
         kept = dict(os.environ)
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
@@ -181,7 +181,7 @@ def optional_user(body: Body) -> User | None:
     return User(user)
 
 
-# --- A controllee that another manager runs ---
+# --- A scheduler that another manager runs ---
 #
 # 1. If its cgroup is known, the cgroup decides whether it runs. Else STATUS does.
 # 2. STATUS exits with 0 if it runs and with 3 if it is stopped. Any other exit code, or no answer
@@ -192,7 +192,7 @@ RUNS, STOPPED = 0, 3  # Exit codes of STATUS.
 
 
 class External:
-    """The four commands, and the cgroup of the controllee's unit."""
+    """The four commands, and the cgroup of the scheduler's unit."""
 
     __slots__ = (
         *("body", "start", "stop", "status", "kill", "cgroup"),
@@ -237,7 +237,7 @@ class External:
 
 
 def optional_external(body: object, environment_of: EnvironmentOf) -> External | None:
-    """None if we run the controllee ourselves. Raises JunkError."""
+    """None if we run the scheduler ourselves. Raises JunkError."""
     if body is None:
         return None
     if not isinstance(body, dict):

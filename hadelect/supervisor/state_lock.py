@@ -1,12 +1,12 @@
-"""Whether a controllee may start on the replicated state: state.lock and state.expected.
+"""Whether a scheduler may start on the replicated state: state.lock and state.expected.
 
-$(HAD_STATE_DIR)/state.lock says that the controllee may be using the replicated state.
+$(HAD_STATE_DIR)/state.lock says that the scheduler may be using the replicated state.
 
 1. We hold the lock (flock, shared) from before the exec until the tree is verified dead. The
    replication daemon takes it exclusively to install another version, and installs nothing without
    it.
 2. The supervisor and the init share one open file: the lock lasts until both have closed it, so it
-   survives the death of either. The controllee never has it. (If both are killed at the same
+   survives the death of either. The scheduler never has it. (If both are killed at the same
    instant, the kernel closes their files just before it has killed the rest of the namespace.)
 3. If no state is replicated, there is no file and no lock, and a start does not wait.
 """
@@ -102,7 +102,7 @@ def try_lock(fd: int) -> str:
 # --- state.expected: the files that must be there at a start ---
 #
 # 1. The replication daemon writes it. The init reads it under the lock just before the exec. If a
-#    controllee started on files that were just deleted, that empty state would become the newest
+#    scheduler started on files that were just deleted, that empty state would become the newest
 #    state on all members. If there is no file, nothing is checked.
 # 2. A file that a power cut has emptied counts as missing, even if others are there: many file
 #    systems do that to the files that were written last. While the machine runs a scheduler may
@@ -164,7 +164,7 @@ def _read(path: str) -> dict[str, object] | None:
 
 
 def precheck(path: str) -> str:
-    """Why no controllee may start on the files that are there; "" if it may."""
+    """Why no scheduler may start on the files that are there; "" if it may."""
     try:
         with open(path, encoding="ascii") as file:
             expected = json.load(file)

@@ -1,7 +1,7 @@
 """Alive messages as they leave a member, read off its network card.
 
-Law 1: instants are the kernel's, put on the frame when it leaves; the member is not asked.
-Law 2: `lateness` is pure: how much later than one heartbeat after the last each Alive left.
+1. Instants are the kernel's, put on the frame when it leaves; the member is not asked.
+2. `lateness` is pure: how much later than one heartbeat after the last each Alive left.
 """
 
 import ctypes

@@ -3,10 +3,10 @@
 python -m tests.bench.anatomy [--blow daemon|supervisor|SIGTERM] [--mode none|majority] [--trials N]
                               [--against WORKTREE]
 
-Law 1: begin and end of processes are the kernel's instants; what lies between are stamps that the
-       members' processes write themselves (see stamps/sitecustomize.py).
-Law 2: two versions are compared in pairs: one trial of each, in turns, on the same machine in the
-       same minutes. Without stamps (--bare), so that neither pays for being watched.
+1. Begin and end of processes are the kernel's instants; what lies between are stamps that the
+   members' processes write themselves (see stamps/sitecustomize.py).
+2. Two versions are compared in pairs: one trial of each, in turns, on the same machine in the
+   same minutes. Without stamps (--bare), so that neither pays for being watched.
 """
 
 import argparse
@@ -101,7 +101,7 @@ def trial(side: Side, events: ProcEvents, blow: str) -> None:
     for stage, who in STAGES:
         if (stage, who) in found:
             side.stages.setdefault(f"{stage} ({who})", []).append(found[stage, who])
-    side.stages.setdefault("(the old controllee's end)", []).append((ended - struck) / 1e6)
+    side.stages.setdefault("(the old scheduler's end)", []).append((ended - struck) / 1e6)
     if part is Part.SUPERVISOR:
         assert old.had is not None
         old.had.wait(15)
@@ -111,7 +111,7 @@ def trial(side: Side, events: ProcEvents, blow: str) -> None:
 def told(side: Side) -> str:
     lines = [f"{'stage':34} {'at':>7} {'p90':>7} {'n':>4}  ms since the blow"]
     ordered = sorted(side.stages.items(), key=lambda entry: statistics.median(entry[1]))
-    for stage, at in [*ordered, ("exec of the new controllee", side.whole)]:
+    for stage, at in [*ordered, ("exec of the new scheduler", side.whole)]:
         lines.append(
             f"{stage:34} {statistics.median(at):7.2f} {percentile(at, 0.9):7.2f} {len(at):4}"
         )

@@ -1,9 +1,9 @@
 """State that is copied to a standby by `hadelect replication`, beside rsync and cp, in one run.
 
-Law 1: real daemons in a lab's network; what is waited for is the live file of the standby, as its
-       scheduler would find it: by then all of it is verified and on the disk. So rsync
-       and cp are followed by a sync.
-Law 2: nothing is asked of the daemons meanwhile; their memory and traffic is read afterwards.
+1. Real daemons in a lab's network; what is waited for is the live file of the standby, as its
+   scheduler would find it: by then all of it is verified and on the disk. So rsync
+   and cp are followed by a sync.
+2. Nothing is asked of the daemons meanwhile; their memory and traffic is read afterwards.
 """
 
 import itertools

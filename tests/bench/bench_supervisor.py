@@ -64,7 +64,7 @@ def commands(had: Had, trials: int) -> dict[str, list[float]]:
 
 
 def idle(had: Had, seconds: float) -> list[Row]:
-    """A running controllee, extended ten times a second (the default is twice)."""
+    """A running scheduler, extended ten times a second (the default is twice)."""
     had.order("start", term=10_000, for_ms=30_000)
     had.expect("ControlleeChanged", state="running")
     had.order("keep", term=10_000, for_ms=30_000)

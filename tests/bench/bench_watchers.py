@@ -1,6 +1,6 @@
 """A thousand status watchers of one member hear of a leader change, and no Alive waits for them.
 
-Law: the watchers sit on a host of their own; the member they watch leads every other time, so that
+The watchers sit on a host of their own; the member they watch leads every other time, so that
 it has both to tell them and to say that it is alive.
 """
 

@@ -1,7 +1,7 @@
 """The trials of all systems in one run: each in a process of its own, blows by turns.
 
-Law 1: a trial begins in a settled system, at a random phase; every system has the same judge.
-Law 2: a trial that fails is said and counted, and costs this trial only.
+1. A trial begins in a settled system, at a random phase; every system has the same judge.
+2. A trial that fails is said and counted, and costs this trial only.
 """
 
 import contextlib
@@ -160,7 +160,7 @@ def _play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> 
                 blow = order.pop()
                 try:
                     found.append(trial(system, blow, quiet))
-                except Exception as error:  # noqa: BLE001 - Law 2.
+                except Exception as error:  # noqa: BLE001 - It is reported.
                     failed.append(failure(f"{name}, {blow.value}", error))
                     break  # Whatever state it is in: begin anew.
                 finally:

@@ -2,10 +2,10 @@
 
     crowd.py HOST PORT COUNT
 
-Law 1: HTTP/2 by hand, no gRPC: what is measured is the member, not the client's library.
-Law 2: stdout says `seated` when every watcher has had its first reply. Each line on stdin is bytes,
-       in hex, to wait for in a reply; the answer is one line of JSON: for every watcher the instant
-       (CLOCK_MONOTONIC, ns) at which it first read them.
+1. HTTP/2 by hand, no gRPC: what is measured is the member, not the client's library.
+2. Stdout says `seated` when every watcher has had its first reply. Each line on stdin is bytes,
+   in hex, to wait for in a reply; the answer is one line of JSON: for every watcher the instant
+   (CLOCK_MONOTONIC, ns) at which it first read them.
 """
 
 import json

@@ -1,7 +1,7 @@
 """The lives of schedulers, from exec to exit by the kernel's clock, and what must be read off them.
 
-Law 1: arithmetic is pure: lives in, nanoseconds out. All instants are CLOCK_MONOTONIC.
-Law 2: `Schedulers` counts all stand-in schedulers in its namespaces, whoever started them.
+1. Arithmetic is pure: lives in, nanoseconds out. All instants are CLOCK_MONOTONIC.
+2. `Schedulers` counts all stand-in schedulers in its namespaces, whoever started them.
 """
 
 import threading

@@ -1,6 +1,6 @@
 """Systems whose trials take longer set the pace, so that all trials are spread over the whole run.
 
-Law: a share of what is planned is written down after every trial; nobody runs ahead of the slowest.
+A share of what is planned is written down after every trial; nobody runs ahead of the slowest.
 """
 
 import time

@@ -1,8 +1,8 @@
 """What an administrator would use instead, on the same network, with the same stand-in scheduler.
 
-Law 1: every process of a peer lives in a namespace of the lab, and is cleared away with it.
-Law 2: what differs between peers is a command line, a configuration and how one sees that a node is
-       ready; blows, repairs and the judge are the same for all.
+1. Every process of a peer lives in a namespace of the lab, and is cleared away with it.
+2. What differs between peers is a command line, a configuration and how one sees that a node is
+   ready; blows, repairs and the judge are the same for all.
 """
 
 import subprocess

@@ -1,6 +1,6 @@
 """The two pictures of docs/developer/performance.md.
 
-Law: every trial is a point; medians are marks; times are on a logarithmic axis in milliseconds.
+Every trial is a point; medians are marks; times are on a logarithmic axis in milliseconds.
 """
 
 import math

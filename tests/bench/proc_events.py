@@ -1,6 +1,6 @@
 """When processes began and ended, from the kernel itself (netlink connector, CN_PROC).
 
-Law: instants are the kernel's, nanoseconds of CLOCK_MONOTONIC, so that no scheduler's start-up and
+Instants are the kernel's, nanoseconds of CLOCK_MONOTONIC, so that no scheduler's start-up and
 no poll of ours is in a measured time.
 """
 

@@ -1,8 +1,8 @@
 """Trials of several systems side by side without one's start-up in another one's milliseconds.
 
-Law 1: restarting and settling is done together with others, a swift blow alone: nobody restarts
-       anything between it and the new exec.
-Law 2: first come, first served (a turnstile before the lock), so that nobody waits for ever.
+1. Restarting and settling is done together with others, a swift blow alone: nobody restarts
+   anything between it and the new exec.
+2. First come, first served (a turnstile before the lock), so that nobody waits for ever.
 """
 
 import fcntl

@@ -18,7 +18,7 @@ SETTLING = 60.0  # Between trials nobody hurries.
 
 
 class System(Protocol):
-    """Law: `settle`, `aim`, the strike, `relieve`, `repair`, in this order, again and again."""
+    """`settle`, `aim`, the strike, `relieve`, `repair`, in this order, again and again."""
 
     name: str
     journal: Journal

@@ -7,8 +7,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from hadelect.core.effects import Emit
-from hadelect.monitor.failures import Event, Failure, Limits, Present, Source, event_of, find
-from hadelect.runtime.clock import stamp
+from hadelect.monitor.failures import Failure, Limits, Present, find
+from hadelect.runtime.clock import stamp_at
+from hadelect.runtime.telemetry.history import entry_for
+from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 
@@ -30,11 +32,11 @@ class Day:
         """`ahead`: members whose clocks were wrong when they wrote, and are right now."""
         return find(self._events(ahead or {}), self.present, limits)
 
-    def _events(self, ahead: dict[str, float]) -> Iterator[Event]:
+    def _events(self, ahead: dict[str, float]) -> Iterator[Milestone]:
         for entry in self.entries:
             member = str(entry["member"])
             source = Source(member, self.present.now + 100, -ahead.get(member, 0.0))
-            if event := event_of(entry, source):
+            if event := milestone_of(entry, source):
                 yield event
 
 
@@ -65,18 +67,7 @@ def lived(name: str) -> Day:
 
 
 def entry_of(daemon: Daemon, effect: Emit) -> dict[str, object]:
-    """As EventLog in runtime/member.py writes it."""
-    at = datetime.fromtimestamp(BEGIN + daemon.world.now / 1000, UTC)
-    return {
-        "time": stamp(at),
-        "member": daemon.name,
-        "term": effect.term,
-        "role": effect.role.value,
-        "was": effect.was.value if effect.was else None,
-        "cause": effect.cause.value if effect.cause else None,
-        "because": effect.because,
-        "operator": None,
-    }
+    return entry_for(effect, stamp_at(BEGIN + daemon.world.now / 1000), daemon.name)
 
 
 def truth(log: list[str], now: float) -> tuple[float, float]:

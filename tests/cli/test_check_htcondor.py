@@ -62,7 +62,7 @@ def found(**machines: dict[str, str] | None) -> Findings:
 def test_all_well() -> None:
     """Under whatever name, with whatever port, in whatever order; a dead execute node is normal."""
     told = found(cm1=CM, cm2=CM, submit3=SUBMIT, exec4=None)
-    assert told == Findings(told=("HTCondor: 3 of 4 machines answered condor_config_val",))
+    assert told == Findings(asked=("HTCondor: 3 of 4 machines answered condor_config_val",))
 
 
 @pytest.mark.parametrize("daemon", ["NEGOTIATOR", "HAD", "REPLICATION"])

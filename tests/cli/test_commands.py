@@ -68,7 +68,7 @@ def test_leader_waits(pool: Pool, hadelect: Terminal) -> None:
 
 
 def test_handover_waits_until_the_controllee_runs(pool: Pool, hadelect: Terminal) -> None:
-    """Exit 0 when the new leader's controllee runs, not when a member has agreed to lead."""
+    """Exit 0 when the new leader's scheduler runs, not when a member has agreed to lead."""
     one, two, _ = pool.names
     member = pool.member(healthy(pool.names, one))
     starting = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row("x:1", 0)])
@@ -113,7 +113,7 @@ def test_a_controllee_that_ends_again(
 
 
 def test_a_handover_that_came_back(pool: Pool, hadelect: Terminal) -> None:
-    """The controllee failed there so soon that the old leader leads again when we look."""
+    """The scheduler failed there so soon that the old leader leads again when we look."""
     one, two, _ = pool.names
     member = pool.member(healthy(pool.names, one))
 
@@ -152,7 +152,7 @@ def test_handover_that_is_under_way(pool: Pool, hadelect: Terminal) -> None:
 
 
 def test_handover_that_does_not_arrive(pool: Pool, hadelect: Terminal) -> None:
-    """If no controllee runs within --wait: exit 1, and where to look."""
+    """If no scheduler runs within --wait: exit 1, and where to look."""
     one, two, three = pool.names
     member = pool.member(healthy(pool.names, one))
     late = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row(three, 0)])

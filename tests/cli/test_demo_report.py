@@ -50,13 +50,13 @@ def test_a_good_story() -> None:
     told = story(MOVED)
     assert told.good
     assert told.lines() == [
-        "1 blow, 1 failover; median gap 27 ms, longest 27 ms",
+        "1 fault, 1 failover; median gap 27 ms, longest 27 ms",
         "  SIGKILL to the daemon (1x)     median gap 27 ms",
         "overlaps of two schedulers: 0",
         "other gaps: none",
     ]
     words = told.failovers[0].text
-    assert words == "b after 27 ms without one, by proof (death notice)"
+    assert words == "b after 27 ms without a scheduler, by proof (death notice)"
 
 
 def test_an_overlap_is_bad() -> None:
@@ -71,7 +71,7 @@ def test_nobody_took_over() -> None:
     told = story(journal(("a", 1, 0, 100)))
     assert not told.good
     assert told.failovers[0].text == "NOBODY took over from a"
-    assert told.lines()[0] == "1 blow, 0 failovers"
+    assert told.lines()[0] == "1 fault, 0 failovers"
 
 
 def test_the_same_member_again_is_no_failover() -> None:

@@ -13,10 +13,11 @@ from hadelect.cli import monitor
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
 from hadelect.monitor import memory
-from hadelect.monitor.failures import CRITICAL, Event, Failure, Kind, What
+from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.runtime.clock import stamp
+from hadelect.runtime.telemetry.milestones import Mark, Milestone
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Member, Pool, healthy
 from tests.processes import ROOT, command_line, completed, typed
@@ -380,13 +381,13 @@ def test_what_is_old_is_forgotten() -> None:
     """After a day; but not what still holds, nor what a silent member may yet explain."""
     now = 100.0 * DAY
     events = tuple(
-        Event(now - age * DAY, "cm1", kind, 64)
-        for age, kind in ((9, Kind.RUNS), (8, Kind.RUNS), (7, Kind.FOLLOWS), (0.5, Kind.LEFT))
+        Milestone(now - age * DAY, "cm1", kind, 64)
+        for age, kind in ((9, Mark.RUNS), (8, Mark.RUNS), (7, Mark.FOLLOWS), (0.5, Mark.LEFT))
     )
     told = Known(Failure(What.HOOK, "", now - 5 * DAY, now - 5 * DAY), told=True, told_end=True)
     full = Memory(0, events=events, known=(told,), members={"cm1": Reading(read_until=now)})
     kept = memory.pruned(full, ["cm1"], now)
-    assert [event.kind for event in kept.events] == [Kind.RUNS, Kind.FOLLOWS, Kind.LEFT]
+    assert [event.kind for event in kept.events] == [Mark.RUNS, Mark.FOLLOWS, Mark.LEFT]
     assert (kept.since, kept.known) == (now - DAY, ())
     waits = replace(full, members={**full.members, "cm2": Reading(read_until=now - 10 * DAY)})
     kept = memory.pruned(waits, ["cm1", "cm2"], now)

@@ -11,18 +11,8 @@ from hypothesis import strategies as st
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.monitor import memory
-from hadelect.monitor.failures import (
-    CLOCKS_APART,
-    Event,
-    Failure,
-    Kind,
-    Limits,
-    Present,
-    Source,
-    What,
-    event_of,
-    find,
-)
+from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
+from hadelect.runtime.telemetry.milestones import Mark, Milestone, Source, milestone_of
 from tests.cli.monitored_days import lived
 
 RELEASED = Path(__file__).parents[1] / "formats/history-1"
@@ -90,16 +80,16 @@ def test_a_released_history_is_read() -> None:
     """Of release 0.1.0: a start, a reload, a handover, a drain. Nothing failed."""
     source = Source("10.77.0.1:51450", now=2e9)
     entries = [json.loads(line) for line in RELEASED.read_text().splitlines()]
-    events = [event for entry in entries if (event := event_of(entry, source))]
+    events = [event for entry in entries if (event := milestone_of(entry, source))]
     assert [event.kind for event in events] == [
-        Kind.STARTED,
-        Kind.READY,
-        Kind.STATE_WELL,
-        Kind.LEADS,
-        Kind.RUNS,
-        Kind.NAMED,
-        Kind.LEFT,
-        Kind.FOLLOWS,
+        Mark.STARTED,
+        Mark.READY,
+        Mark.STATE_WELL,
+        Mark.LEADS,
+        Mark.RUNS,
+        Mark.NAMED,
+        Mark.LEFT,
+        Mark.FOLLOWS,
     ]
     assert not find(events, present(events[-1].at + 1, "10.77.0.2:51450"), LIMITS)
 
@@ -107,31 +97,31 @@ def test_a_released_history_is_read() -> None:
 @pytest.mark.parametrize(
     ("because", "kind"),
     [
-        ("NEGOTIATOR runs", Kind.RUNS),
-        ("NEGOTIATOR runs, pid 4711", Kind.RUNS),
-        ("NEGOTIATOR ended: exit code 1", Kind.ENDED),
-        ("stop_failed: it does not die; nobody starts before it is dead", Kind.STUCK),
-        ("stops its controllee, in favour of cm2:1: disk swap (alice)", Kind.NAMED),
-        ("cm2:1 leads term 65", Kind.FOLLOWS),
-        ("the probe of NEGOTIATOR failed: exit code 1", Kind.PROBE_FAILED),
-        ("the probe of NEGOTIATOR tells nothing: exit code 127", Kind.PROBE_FAILED),
-        ("NEGOTIATOR hangs: 3 probes in a row failed (exit code 1)", Kind.PROBE_FAILED),
-        ("NEGOTIATOR is well again", Kind.PROBE_PASSED),
-        ("HAD_POST_START failed: exit code 1", Kind.HOOK_FAILED),
-        ("the state directory does not take writes: No space left on device", Kind.DISK_FAILED),
-        ("the state directory takes writes again", Kind.DISK_WORKS),
-        ("its copy of the state is well: 64.4", Kind.STATE_WELL),
-        ("the newest state cannot be had from cm1:1: no answer", Kind.STATE_BEHIND),
-        ("state 64.9 is out of reach, and 64.4 here is too old", Kind.STATE_BEHIND),
-        ("its last state may be nowhere else; it resigns all the same: x", Kind.STATE_LOST),
+        ("NEGOTIATOR runs", Mark.RUNS),
+        ("NEGOTIATOR runs, pid 4711", Mark.RUNS),
+        ("NEGOTIATOR ended: exit code 1", Mark.ENDED),
+        ("stop_failed: it does not die; nobody starts before it is dead", Mark.STUCK),
+        ("stops its controllee, in favour of cm2:1: disk swap (alice)", Mark.NAMED),
+        ("cm2:1 leads term 65", Mark.FOLLOWS),
+        ("the probe of NEGOTIATOR failed: exit code 1", Mark.PROBE_FAILED),
+        ("the probe of NEGOTIATOR tells nothing: exit code 127", Mark.PROBE_FAILED),
+        ("NEGOTIATOR hangs: 3 probes in a row failed (exit code 1)", Mark.PROBE_FAILED),
+        ("NEGOTIATOR is well again", Mark.PROBE_PASSED),
+        ("HAD_POST_START failed: exit code 1", Mark.HOOK_FAILED),
+        ("the state directory does not take writes: No space left on device", Mark.DISK_FAILED),
+        ("the state directory takes writes again", Mark.DISK_WORKS),
+        ("its copy of the state is well: 64.4", Mark.STATE_WELL),
+        ("the newest state cannot be had from cm1:1: no answer", Mark.STATE_BEHIND),
+        ("state 64.9 is out of reach, and 64.4 here is too old", Mark.STATE_BEHIND),
+        ("its last state may be nowhere else; it resigns all the same: x", Mark.STATE_LOST),
         ("drained by an operator: NEGOTIATOR runs", None),
         ("reload: HAD_LEASE_DURATION: 1 -> 10.0, applied (SIGHUP)", None),
     ],
 )
-def test_texts_of_every_release(because: str, kind: Kind | None) -> None:
+def test_texts_of_every_release(because: str, kind: Mark | None) -> None:
     """These texts stand in histories since release 0.1.0: they keep their meaning here."""
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
-    event = event_of(entry, Source("cm1:1", now=2e9))
+    event = milestone_of(entry, Source("cm1:1", now=2e9))
     assert (event.kind if event else None) is kind
 
 
@@ -139,7 +129,7 @@ def test_a_long_reason_stays_whole() -> None:
     """A program says at the end of its output what is wrong."""
     because = f"HAD_PRE_START failed: exit code 1: {'word ' * 400}no such device"
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
-    event = event_of(entry, Source("cm1:1", now=2e9))
+    event = milestone_of(entry, Source("cm1:1", now=2e9))
     assert event is not None
     present = Present(event.at, frozenset({"cm1:1"}), {"cm1:1": 0.0}, {}, {}, {})
     assert [one.text for one in find([event], present, LIMITS)] == [f"cm1:1: {because}"]
@@ -150,10 +140,10 @@ def test_a_long_reason_stays_whole() -> None:
 NAMES = st.sampled_from(["cm1", "cm2", "cm3"])
 ANYTHING = st.lists(
     st.builds(
-        Event,
+        Milestone,
         at=st.integers(0, 5000).map(float),
         member=NAMES,
-        kind=st.sampled_from(Kind),
+        kind=st.sampled_from(Mark),
         term=st.integers(0, 5),
         cause=st.sampled_from(["", *(cause.value for cause in Cause)]),
         text=st.sampled_from(["", "its deadline passed"]),
@@ -165,7 +155,7 @@ ANYTHING = st.lists(
 
 @given(ANYTHING, st.sets(NAMES), st.sets(NAMES))
 def test_any_order_of_events_can_be_judged(
-    events: list[Event], running: set[str], gone: set[str]
+    events: list[Milestone], running: set[str], gone: set[str]
 ) -> None:
     """Histories may lack lines, and clocks may lie. Each failure has a time, is stored and found
     again, and what is known is no news at the next run.
@@ -175,7 +165,7 @@ def test_any_order_of_events_can_be_judged(
     for one in found:
         assert 0 <= one.begin <= (5000 if one.end is None else one.end) <= 5000
     known = memory.compare((), found, 5000)
-    told = memory.told(known, known)
+    told = memory.mark_announced(known, known)
     again = memory.compare(told, find(events, now, LIMITS), 5000)
     assert not [one for one in again if one.news]
     full = memory.Memory(0, events=tuple(events), known=told)
@@ -198,8 +188,8 @@ def present(now: float, *running: str, missing: dict[str, float] | None = None) 
     )
 
 
-def at(when: float, member: str, kind: Kind, term: int = 64, **more: str) -> Event:
-    return Event(when, member, kind, term, **more)
+def at(when: float, member: str, kind: Mark, term: int = 64, **more: str) -> Milestone:
+    return Milestone(when, member, kind, term, **more)
 
 
 def whats(failures: list[Failure]) -> list[tuple[What, float, float | None]]:
@@ -209,8 +199,8 @@ def whats(failures: list[Failure]) -> list[tuple[What, float, float | None]]:
 def test_a_leader_that_is_lost_with_its_machine() -> None:
     """Nobody takes over: since its last word no scheduler is known to run."""
     events = [
-        at(100, "cm1", Kind.RUNS),
-        at(200, "cm2", Kind.LOST, other="cm1", cause="silence"),
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm2", Mark.LOST, other="cm1", cause="silence"),
     ]
     found = find(events, present(300, missing={"cm1": 200}), LIMITS)
     assert whats(found) == [(What.NO_SCHEDULER, 200, None)]
@@ -219,7 +209,7 @@ def test_a_leader_that_is_lost_with_its_machine() -> None:
 
 def test_a_pool_that_has_no_scheduler_yet() -> None:
     """It may take a while to start; a pool that lacks members from its first day is a failure."""
-    events = [at(100, "cm1", Kind.STARTED, 0), at(100, "cm1", Kind.READY, 0)]
+    events = [at(100, "cm1", Mark.STARTED, 0), at(100, "cm1", Mark.READY, 0)]
     missing = {"cm2": 0.0, "cm3": 0.0}
     assert not find(events, present(110, missing=missing), LIMITS)
     found = find(events, present(200, missing=missing), LIMITS)
@@ -229,42 +219,42 @@ def test_a_pool_that_has_no_scheduler_yet() -> None:
 
 def test_a_leader_that_only_the_others_reach() -> None:
     """Its scheduler runs, as far as they know: no failure."""
-    events = [at(100, "cm1", Kind.RUNS)]
+    events = [at(100, "cm1", Mark.RUNS)]
     assert not find(events, present(300, "cm1", missing={"cm1": 299}), LIMITS)
 
 
 def test_a_history_that_is_read_later_changes_the_picture() -> None:
     """While its history was missing, cm2 seemed to have no predecessor for a minute."""
     events = [
-        at(100, "cm1", Kind.RUNS),
-        at(200, "cm1", Kind.LEFT, cause="handover"),
-        at(260, "cm2", Kind.RUNS, 66),
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm1", Mark.LEFT, cause="handover"),
+        at(260, "cm2", Mark.RUNS, 66),
     ]
     assert whats(find(events, present(300, "cm2", missing={"cm3": 290}), LIMITS)) == [
         (What.NO_SCHEDULER, 200, 260)
     ]
-    late = [at(200, "cm3", Kind.RUNS, 65), at(260, "cm3", Kind.LEFT, 65, cause="handover")]
+    late = [at(200, "cm3", Mark.RUNS, 65), at(260, "cm3", Mark.LEFT, 65, cause="handover")]
     assert not find([*events, *late], present(300, "cm2"), LIMITS)
 
 
 @pytest.mark.parametrize(
     ("end", "outages"),
     [
-        ([at(260, "cm1", Kind.LOST, 65, other="cm2", cause="handover")], []),
+        ([at(260, "cm1", Mark.LOST, 65, other="cm2", cause="handover")], []),
         ([], []),
-        ([at(230, "cm1", Kind.LOST, 65, other="cm2", cause="silence")], [(230, 260)]),
-        ([at(199.95, "cm1", Kind.LOST, 65, other="cm2", cause="silence")], [(200, 260)]),
+        ([at(230, "cm1", Mark.LOST, 65, other="cm2", cause="silence")], [(230, 260)]),
+        ([at(199.95, "cm1", Mark.LOST, 65, other="cm2", cause="silence")], [(200, 260)]),
     ],
 )
 def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
     """While the others heard it, nothing is known of its scheduler. Its silence is an outage."""
     events = [
-        at(100, "cm1", Kind.RUNS),
-        at(200, "cm1", Kind.LEFT, cause="handover"),
-        at(200, "cm1", Kind.FOLLOWS, 65, other="cm2"),
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm1", Mark.LEFT, cause="handover"),
+        at(200, "cm1", Mark.FOLLOWS, 65, other="cm2"),
         *end,
-        at(260, "cm1", Kind.LEADS, 128),
-        at(260, "cm1", Kind.RUNS, 128),
+        at(260, "cm1", Mark.LEADS, 128),
+        at(260, "cm1", Mark.RUNS, 128),
     ]
     found = find(events, present(300, "cm1", missing={"cm2": 260}), LIMITS)
     assert whats(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
@@ -273,18 +263,18 @@ def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
 def test_a_pool_that_is_stopped_and_started() -> None:
     """By an operator, the leader first: no failure. If a member was there all the while, it is."""
     events = [
-        at(100, "cm1", Kind.RUNS),
-        at(200, "cm1", Kind.LEFT, cause="shutdown"),
-        at(200.01, "cm2", Kind.LOST, cause="handover", other="cm1"),  # Then it is stopped, too.
-        at(500, "cm1", Kind.STARTED),
-        at(501, "cm2", Kind.STARTED),
-        at(515, "cm1", Kind.LEADS, 128, cause="cold_start"),
-        at(515, "cm1", Kind.RUNS, 128),
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm1", Mark.LEFT, cause="shutdown"),
+        at(200.01, "cm2", Mark.LOST, cause="handover", other="cm1"),  # Then it is stopped, too.
+        at(500, "cm1", Mark.STARTED),
+        at(501, "cm2", Mark.STARTED),
+        at(515, "cm1", Mark.LEADS, 128, cause="cold_start"),
+        at(515, "cm1", Mark.RUNS, 128),
     ]
     assert not find(events, present(600, "cm1"), LIMITS)
     assert not find(events[:5], present(510), LIMITS)  # It is starting.
     assert whats(find(events[:5], present(560), LIMITS)) == [(What.NO_SCHEDULER, 200, None)]
-    there = [event for event in events if (event.member, event.kind) != ("cm2", Kind.STARTED)]
+    there = [event for event in events if (event.member, event.kind) != ("cm2", Mark.STARTED)]
     found = find(there, present(600, "cm1"), LIMITS)
     assert whats(found) == [(What.NO_SCHEDULER, 200, 515)]
 
@@ -292,18 +282,18 @@ def test_a_pool_that_is_stopped_and_started() -> None:
 def test_two_schedulers_by_clocks_that_were_corrected() -> None:
     """What two clocks say of each other counts as far as the clocks can be trusted."""
     events = [
-        at(100, "cm1", Kind.RUNS),
-        at(150, "cm2", Kind.RUNS, 65),
-        at(170, "cm1", Kind.LEFT, cause="unfit"),
+        at(100, "cm1", Mark.RUNS),
+        at(150, "cm2", Mark.RUNS, 65),
+        at(170, "cm1", Mark.LEFT, cause="unfit"),
     ]
     found = find(events, present(300, "cm2"), LIMITS)
     assert (What.TWO_SCHEDULERS, 150, 170) in whats(found)
-    doubted = [Event(e.at, e.member, e.kind, e.term, cause=e.cause, doubt=30) for e in events]
+    doubted = [Milestone(e.at, e.member, e.kind, e.term, cause=e.cause, doubt=30) for e in events]
     assert What.TWO_SCHEDULERS not in {one.what for one in find(doubted, present(300), LIMITS)}
 
 
 def test_a_term_from_before_the_history_is_not_called_0() -> None:
-    events = [at(150, "cm2", Kind.RUNS, 65), at(170, "cm1", Kind.LEFT, 0, cause="unfit")]
+    events = [at(150, "cm2", Mark.RUNS, 65), at(170, "cm1", Mark.LEFT, 0, cause="unfit")]
     found = find(events, present(300, "cm2"), LIMITS)
     (text,) = [one.text for one in found if one.what is What.TWO_SCHEDULERS]
     assert text.endswith("on cm1 (term unknown) and cm2 (term 65)")
@@ -311,24 +301,24 @@ def test_a_term_from_before_the_history_is_not_called_0() -> None:
 
 def test_a_handover_that_ends_elsewhere() -> None:
     """cm2 was named, cm3 took over; or the leader lost its place before."""
-    named = at(100, "cm1", Kind.NAMED, other="cm2")
+    named = at(100, "cm1", Mark.NAMED, other="cm2")
     elsewhere = [
         named,
-        at(101, "cm1", Kind.LEFT, cause="handover", text="disk swap"),
-        at(102, "cm1", Kind.FOLLOWS, 66, other="cm3"),
+        at(101, "cm1", Mark.LEFT, cause="handover", text="disk swap"),
+        at(102, "cm1", Mark.FOLLOWS, 66, other="cm3"),
     ]
     (found,) = find(elsewhere, present(105, "cm3"), LIMITS)
     assert found.text == "cm1 was to hand over to cm2, but cm3 took over (disk swap)"
-    lost = [named, at(101, "cm1", Kind.LEFT, cause="lost_authority", text="too few acked")]
+    lost = [named, at(101, "cm1", Mark.LEFT, cause="lost_authority", text="too few acked")]
     (found,) = find(lost, present(104, "cm3"), LIMITS)
     assert found.text == "cm1 was to hand over to cm2 and lost its place before: too few acked"
 
 
 def test_a_replication_daemon_that_restarts() -> None:
     """Some seconds without it are no failure, minutes are."""
-    behind = at(100, "cm2", Kind.STATE_BEHIND, text="the replication daemon does not answer")
-    assert not find([behind, at(110, "cm2", Kind.STATE_WELL)], present(300, "cm1"), LIMITS)
-    found = find([behind, at(200, "cm2", Kind.STATE_WELL)], present(300, "cm1"), LIMITS)
+    behind = at(100, "cm2", Mark.STATE_BEHIND, text="the replication daemon does not answer")
+    assert not find([behind, at(110, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
+    found = find([behind, at(200, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
     assert whats(found) == [(What.REPLICATION, 100, 200)]
     assert whats(find([behind], present(300, "cm1"), LIMITS)) == [(What.REPLICATION, 100, None)]
 
@@ -360,47 +350,47 @@ def test_a_forgotten_pause() -> None:
     assert What.NO_SCHEDULER not in found or found[What.NO_SCHEDULER].end is not None
 
 
-def failed_starts(member: str, *times: float) -> list[Event]:
-    lives = ((0, Kind.RUNS), (0.005, Kind.ENDED))
+def failed_starts(member: str, *times: float) -> list[Milestone]:
+    lives = ((0, Mark.RUNS), (0.005, Mark.ENDED))
     return [at(when + later, member, kind) for when in times for later, kind in lives]
 
 
 def test_a_start_that_dies_at_once_is_no_recovery() -> None:
     """One gap, also if the leader that tries in vain is lost."""
-    events = [at(0, "cm1", Kind.RUNS), at(100, "cm1", Kind.ENDED)]
+    events = [at(0, "cm1", Mark.RUNS), at(100, "cm1", Mark.ENDED)]
     events += failed_starts("cm1", 101, 109, 125)
     assert whats(find(events, present(126), LIMITS)) == [(What.NO_SCHEDULER, 100, None)]
-    events += [at(135, "cm2", Kind.LOST, other="cm1", cause="silence"), at(138, "cm2", Kind.RUNS)]
+    events += [at(135, "cm2", Mark.LOST, other="cm1", cause="silence"), at(138, "cm2", Mark.RUNS)]
     assert whats(find(events, present(200, "cm2"), LIMITS)) == [(What.NO_SCHEDULER, 100, 138)]
 
 
 def test_a_crash_loop_at_the_first_start() -> None:
     """The gap begins with the first failed start."""
-    events = [*failed_starts("cm1", *range(100, 117, 2)), at(117, "cm1", Kind.RUNS)]
+    events = [*failed_starts("cm1", *range(100, 117, 2)), at(117, "cm1", Mark.RUNS)]
     assert whats(find(events, present(200, "cm1"), LIMITS)) == [(What.NO_SCHEDULER, 100.005, 117)]
 
 
 def test_time_in_a_pause_does_not_count() -> None:
     """Not while it lasts, and not later. The time after it counts."""
-    events = [at(0, "cm1", Kind.RUNS), at(90, "cm1", Kind.PAUSED), at(100, "cm1", Kind.ENDED)]
+    events = [at(0, "cm1", Mark.RUNS), at(90, "cm1", Mark.PAUSED), at(100, "cm1", Mark.ENDED)]
     paused = replace(present(160, "cm1"), paused_since=90)
-    assert not find([*events, at(150, "cm1", Kind.RUNS)], paused, LIMITS)
-    events.append(at(200, "cm1", Kind.UNPAUSED))
+    assert not find([*events, at(150, "cm1", Mark.RUNS)], paused, LIMITS)
+    events.append(at(200, "cm1", Mark.UNPAUSED))
     assert not find(events, present(201), LIMITS)
-    assert not find([*events, at(201, "cm1", Kind.RUNS)], present(300, "cm1"), LIMITS)
-    (late,) = find([*events, at(230, "cm1", Kind.RUNS)], present(300, "cm1"), LIMITS)
+    assert not find([*events, at(201, "cm1", Mark.RUNS)], present(300, "cm1"), LIMITS)
+    (late,) = find([*events, at(230, "cm1", Mark.RUNS)], present(300, "cm1"), LIMITS)
     assert "for 30 s outside a pause" in late.text
 
 
 def test_the_lines_of_a_real_pause_are_understood() -> None:
     """As the election writes them."""
     entries = [*lived("held_paused").entries, *lived("held_disabled").entries]
-    kinds = {event.kind for entry in entries if (event := event_of(entry, Source("cm1", 2e9)))}
-    assert {Kind.PAUSED, Kind.UNPAUSED, Kind.GIVEN_UP} <= kinds
+    kinds = {event.kind for entry in entries if (event := milestone_of(entry, Source("cm1", 2e9)))}
+    assert {Mark.PAUSED, Mark.UNPAUSED, Mark.GIVEN_UP} <= kinds
 
 
 def test_the_change_after_a_lost_holder_was_ordered() -> None:
     """Only that one."""
-    events = [at(when, "cm1", Kind.LEADS, cause="silence") for when in (100, 200, 300, 400)]
-    (found,) = find([*events, at(199, "cm2", Kind.GIVEN_UP)], present(500, "cm1"), LIMITS)
+    events = [at(when, "cm1", Mark.LEADS, cause="silence") for when in (100, 200, 300, 400)]
+    (found,) = find([*events, at(199, "cm2", Mark.GIVEN_UP)], present(500, "cm1"), LIMITS)
     assert "changed 3 times" in found.text

@@ -6,7 +6,8 @@ from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import Agreement, MemberStatus, PoolProposal, StatusReply
-from hadelect.runtime.admin.health import NOBODY_FIT, leaders
+from hadelect.runtime.admin.health import leaders
+from hadelect.runtime.admin.status import NOBODY_FIT
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"

@@ -53,8 +53,8 @@ def test_verbose_shows_what_was_heard_and_all_that_was_done(flight: Path) -> Non
     """Each event has a >, its effects follow."""
     _, out, _ = typed(str(flight), "--verbose")
     assert "> its supervisor is ready" in out
-    assert "starts the controllee, term 64" in out
-    assert "> a life begins" in out
+    assert "starts the scheduler, term 64" in out
+    assert "> the daemon starts" in out
 
 
 def test_from_and_until_show_a_part(flight: Path) -> None:

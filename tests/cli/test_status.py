@@ -8,18 +8,23 @@ import pytest
 from hadelect.cli import client
 from hadelect.cli.client import LOCAL_SECONDS
 from hadelect.cli.output import Exit, Failure
-from hadelect.pb.control_pb2 import Hold
+from hadelect.pb.control_pb2 import Hold, TaggedWarning
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import PROMISE, Pool, healthy, leading, row, view
+from tests.cli.stand_in_members import Pool, healthy, leading, row, view
 
 
 def test_all_well(pool: Pool, hadelect: Terminal) -> None:
-    """One leader with a running controllee exits 0; the first line has the essentials."""
-    pool.member(healthy(pool.names, pool.names[1]))
+    """One leader with a running scheduler exits 0; the first line has the essentials."""
+    reply = healthy(pool.names, pool.names[1])
+    reply.failures_left = 1
+    pool.member(reply)
     answer = hadelect("status")
     assert answer.code == 0
-    first = answer.out.splitlines()[0]
-    assert first == f"{pool.names[0]} leads in term 7, NEGOTIATOR running. Promise: {PROMISE}"
+    assert answer.out.splitlines()[:2] == [
+        f"pool pool.example.org: {pool.names[0]} leads in term 7",
+        "NEGOTIATOR running since 2026-01-01T00:00:00Z; the pool survives 1 failure",
+    ]
+    assert "stopped" not in answer.out
     assert "running 4711" in answer.out
     assert "all members run hadelect 0.1.0" in answer.out
 
@@ -62,7 +67,7 @@ DEGRADED: dict[str, tuple[dict[str, object], str]] = {
         "is not fit: restart limit",
     ),
     "not yet": ({"role": "PRE"}, "does not take part yet (PRE)"),
-    "mute": ({"mute": True}, "is mute: its vote does not count yet"),
+    "mute": ({"mute": True}, "has just started: its vote does not count yet"),
     "astray": ({"leader": "elsewhere:1"}, "follows elsewhere:1"),
 }
 
@@ -89,12 +94,12 @@ def test_a_drained_witness_is_no_loss(pool: Pool, hadelect: Terminal) -> None:
 
 @pytest.mark.parametrize("state", ["starting", "stopping", "stopped", "stop_failed"])
 def test_a_leader_whose_controllee_does_not_run(pool: Pool, hadelect: Terminal, state: str) -> None:
-    """A leader without a running controllee is degraded."""
+    """A leader without a running scheduler is degraded."""
     one, two, three = pool.names
     pool.member(view(one, [leading(one, 2, state=state), row(two, 1), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 1
-    assert f"NEGOTIATOR {state}" in answer.out.splitlines()[0]
+    assert f"NEGOTIATOR {state}" in answer.out.splitlines()[1]
 
 
 def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
@@ -102,7 +107,7 @@ def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
     pool.member(view(pool.names[0], [row(name, 2 - i) for i, name in enumerate(pool.names)]))
     answer = hadelect("status")
     assert answer.code == 2
-    assert answer.out.startswith("NO LEADER: 3 of 3 members are reachable")
+    assert answer.out.startswith("pool pool.example.org: NO LEADER: 3 of 3 members are reachable")
     assert hadelect("status", "--format", "json").json["leader"] is None
 
 
@@ -111,18 +116,36 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     gone: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.member(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
-    first, then, *others = hadelect("status").out.splitlines()
-    assert first.startswith("NO LEADER: 1 of 3 members are reachable, and 2 must be")
+    first, _, problems = hadelect("status").out.split("\n\n")
+    then, *others = problems.splitlines()
+    assert first.endswith("NO LEADER: 1 of 3 members are reachable, and 2 must be")
     assert then.startswith("also: start the members that are off")
     assert f"`hadelect member force --lost {two} --lost {three} --reason …`" in then
-    assert others[:2] == [f"also: {two} is unreachable", f"also: {three} is unreachable"]
+    assert [line.split(" is unreachable")[0] for line in others] == [
+        f"also: {two}",
+        f"also: {three}",
+    ]
+
+
+def test_a_member_that_is_away_is_one_problem(pool: Pool, hadelect: Terminal) -> None:
+    one, two, three = pool.names
+    text, kind = f"{three} is not connected: no route", TaggedWarning.KIND_UNREACHABLE
+    tag = TaggedWarning(kind=kind, text=text, member=three, because="no route")
+    rows = [leading(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
+    pool.member(view(one, rows, warnings=[text], tagged=[tag]))
+    assert hadelect("status").out.split("\n\n")[2].splitlines() == [
+        f"degraded: {three} is unreachable (no route); see `systemctl status hadelect-had` there"
+    ]
+    assert hadelect("status", "--format", "json").json["warnings"] == [text]
 
 
 def test_nobody_may_lead(pool: Pool, hadelect: Terminal) -> None:
     """The first line says that the members are there, but unfit."""
     rows = [row(name, 2 - i, fit=False) for i, name in enumerate(pool.names)]
     pool.member(view(pool.names[0], rows))
-    first = "NO LEADER: 3 of 3 members are reachable, and none of them may lead"
+    first = (
+        "pool pool.example.org: NO LEADER: 3 of 3 members are reachable, and none of them may lead"
+    )
     assert hadelect("status").out.startswith(first)
 
 
@@ -138,7 +161,7 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
     """With all members down: exit 3, and each is unreachable with its reason."""
     answer = hadelect("status")
     assert answer.code == 3
-    assert answer.out.startswith("NOBODY ANSWERED")
+    assert answer.out.startswith("pool hadelect: NOBODY ANSWERED")
     assert answer.out.count("UNREACHABLE") == 3
     assert answer.out.count("connection refused") == 3
     told = hadelect("status", "--format", "json").json
@@ -160,7 +183,7 @@ def test_a_local_member_that_hears_no_leader(pool: Pool, hadelect: Terminal) -> 
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.member(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
     pool.remote(1, healthy(pool.names, two, leader=1))
-    assert hadelect("status").out.startswith(f"{two} leads in term 7")
+    assert hadelect("status").out.startswith(f"pool pool.example.org: {two} leads in term 7")
     assert hadelect("leader").out == f"{two}\n"
 
 
@@ -220,7 +243,9 @@ def test_two_leaders_are_seen(pool: Pool, hadelect: Terminal) -> None:
     pool.remote(2, view(three, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 2
-    assert answer.out.startswith(f"2 LEADERS: {one} (term 7) and {two} (term 65)")
+    assert answer.out.startswith(
+        f"pool pool.example.org: 2 LEADERS: {one} (term 7) and {two} (term 65)"
+    )
     assert hadelect("status", "--format", "json").json["leader"] == two
 
 

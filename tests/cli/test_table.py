@@ -35,7 +35,7 @@ def test_eighty_columns() -> None:
     assert all(len(line) <= 80 for line in lines)
     assert "all names end in .cluster.example.org:51450" in lines
     (third,) = (line for line in lines if line.startswith("cm3 "))
-    assert " ".join(third.split()) == "cm3 0 PASSIVE (mute) 7 stopped NO yes 0.1 s 0.0.9"
+    assert " ".join(third.split()) == "cm3 0 PASSIVE (no vote) 7 - NO yes 0.1 s 0.0.9"
 
 
 def test_room_enough() -> None:
@@ -51,7 +51,7 @@ def test_addresses_are_never_shortened() -> None:
 
 
 def test_a_witness() -> None:
-    """A witness has no priority and no controllee."""
+    """A witness has no priority and no scheduler."""
     reply = view("a:1", [leading("a:1", 0), row("b:2", None)])
     (line,) = (line for line in drawn(reply, 100) if line.startswith("b:2"))
     assert line.split() == ["b:2", "witness", "PASSIVE", "7", "-", "-", "no", "0.1", "s"]
@@ -65,7 +65,7 @@ def test_whose_version_is_known() -> None:
 
 
 def test_restarts_are_shown() -> None:
-    """The row of a restarted controllee has the number of restarts."""
+    """The row of a restarted scheduler has the number of restarts."""
     reply = view("a:1", [leading("a:1", 0)])
     reply.members[0].controllee.restarts = 2
     assert any("running 4711 (2 restarts)" in line for line in drawn(reply, 100))
@@ -74,7 +74,7 @@ def test_restarts_are_shown() -> None:
 
 
 def test_failed_probes_are_shown() -> None:
-    """The row of a controllee whose probe fails has the number of failures in a row."""
+    """The row of a scheduler whose probe fails has the number of failures in a row."""
     reply = view("a:1", [leading("a:1", 0)])
     reply.members[0].controllee.check.failures = 2
     assert any("running 4711 (2 failed probes)" in line for line in drawn(reply, 100))
@@ -88,7 +88,7 @@ def test_copies_of_the_state_are_shown() -> None:
     lines = drawn(reply, 100)
     one, two, three = (next(x for x in lines if x.startswith(f"cm{i} ")) for i in (1, 2, 3))
     assert " 65.42 " in two
-    assert three.split()[6:8] == ["none", "NO"]
+    assert three.split()[7:9] == ["none", "NO"]
     assert one.split()[5] == "-"
     assert all(len(line) <= 80 for line in drawn(reply, 80))
 

@@ -1,4 +1,4 @@
-"""A controllee that another manager runs: what its variables must be together."""
+"""A scheduler that another manager runs: what its variables must be together."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ MAJORITY = "HAD_ARBITRATION=majority"
     ("sets", "said"),
     [
         ([*COMMANDS[1:]], "a path and NEGOTIATOR_START cannot both be given"),
-        (COMMANDS[:2], "required for a controllee that another manager runs; set NEGOTIATOR_STOP"),
+        (COMMANDS[:2], "required for a scheduler that another manager runs; set NEGOTIATOR_STOP"),
         (COMMANDS[:3], "NEGOTIATOR_STATUS: required"),
         (["NEGOTIATOR=", KILL], "set NEGOTIATOR_START, NEGOTIATOR_STOP, NEGOTIATOR_STATUS"),
         ([*COMMANDS, MAJORITY], "without NEGOTIATOR_UNIT or NEGOTIATOR_KILL"),

@@ -270,7 +270,7 @@ def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None
 
 
 def test_witness(good: Path) -> None:
-    """A witness needs no controllee."""
+    """A witness needs no scheduler."""
     sets = ["HAD_WITNESS_LIST=127.0.0.1:5004", "HAD_ARBITRATION=majority", "NEGOTIATOR=/none"]
     config = load(good, sets, {}, port=5004)
     assert config.witness
@@ -301,7 +301,7 @@ def test_pool_name(loaded: Load) -> None:
 
 
 def test_another_controllee(loaded: Load, tmp_path: Path) -> None:
-    """Everything of the controllee is looked up by its name."""
+    """Everything of the scheduler is looked up by its name."""
     config = loaded(
         "HAD_CONTROLLEE=slurmctld",
         "SLURMCTLD=/bin/sleep",
@@ -328,7 +328,7 @@ def test_digest(loaded: Load) -> None:
 
 
 def test_whoever_only_asks_needs_little(tmp_path: Path) -> None:
-    """`status` works where the host is no member and the controllee is not installed."""
+    """`status` works where the host is no member and the scheduler is not installed."""
     path = tmp_path / "hadelect.conf"
     path.write_text("HAD_LIST = 192.0.2.1:1, [2001:db8::1]:2\nHAD_WITNESS_LIST = w:3\n")
     view = load_pool(path, [], {})

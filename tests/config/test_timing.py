@@ -45,7 +45,7 @@ def test_there_is_time_to_kill_in_a_shortened_lease(loaded, kill, margin):
 
 
 def test_what_does_not_fit_into_the_longest_lease_is_refused(loaded):
-    """Nothing could be sure that the controllee is dead in time."""
+    """Nothing could be sure that the scheduler is dead in time."""
     with pytest.raises(
         ConfigError, match=r"KILL_TIMEOUT = 8: must be below .* \(7.5\); use a quick"
     ):

@@ -5,7 +5,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from hadelect.core.effects import Record, Start, Stop
+from hadelect.core.effects import EndLeadership, Record, Start
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -21,7 +21,7 @@ from hadelect.core.events import (
     Received,
     Reloaded,
     ReplicaChanged,
-    ReplicationSaid,
+    ReplicationLogged,
     Restart,
     Retry,
     Shutdown,
@@ -93,8 +93,8 @@ STANDINGS = st.builds(
     leader=MAYBE_NAME,
     leader_heard_ms=TIMES,
     known_term=TERMS,
-    blank=st.booleans(),
-    mute=st.booleans(),
+    never_saw_leader=st.booleans(),
+    vote_embargoed=st.booleans(),
     fit=st.booleans(),
     unfit_because=WORDS,
     drained=st.booleans(),
@@ -151,7 +151,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(Restart, st.just(1), WORDS),
     st.builds(ForeignControllee, WORDS),
     st.builds(ReplicaChanged, REPLICAS, st.booleans()),
-    st.builds(ReplicationSaid, WORDS),
+    st.builds(ReplicationLogged, WORDS),
     st.builds(CommandFinished, st.integers(1, 9), st.sampled_from(list(Outcome)), WORDS),
 )
 TIMINGS = st.sampled_from(
@@ -214,7 +214,7 @@ def check(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]) -> Any:
             assert new.role is Role.LEADER
             assert new.gate.run is None  # Nothing is started while its state is waited for.
     if old.leading and not new.leading and not old.leading.closed:
-        asked = any(isinstance(effect, Stop) for effect in effects)
+        asked = any(isinstance(effect, EndLeadership) for effect in effects)
         assert asked or new.controllee.state.value == "stopped"
     if old.leading and new.leading:
         assert new.leading.authority_until >= old.leading.authority_until

@@ -391,9 +391,9 @@ def test_the_bully_objects_once_and_stands_itself() -> None:
     """A senior answers a junior's question by standing; the objection lapses with the round."""
     member = Member(rules_of(A))
     for peer in (B, C):
-        member.hear(peer, Report(standing(blank=False)))
+        member.hear(peer, Report(standing(never_saw_leader=False)))
     member.wait(LISTEN - 1)
-    question = PreVote(Millis(1), None, None, standing(blank=False))
+    question = PreVote(Millis(1), None, None, standing(never_saw_leader=False))
     told = member.hear(B, question)
     assert sent(told, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
     assert sent(told, PreVote, C)
@@ -801,9 +801,9 @@ def test_members_that_are_only_mute_are_asked_again_soon() -> None:
 
 def test_a_member_that_is_mute_for_longer_looks_again_at_that_instant() -> None:
     """An earlier life promised silence to it knows not whom, for a lease longer than ours."""
-    member = Member(rules_of(A), found=Record(clean=True, mute_until=Millis(9111)))
+    member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(9111)))
     member.wait(9110)
-    assert "mute" in obstacle(member.rules, member.state, member.now)
+    assert "does not count yet" in obstacle(member.rules, member.state, member.now)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION

@@ -4,7 +4,17 @@ from typing import Any
 
 import pytest
 
-from hadelect.core.effects import Answer, Cancel, Effect, End, Extend, Run, Start, Stop, carry_out
+from hadelect.core.effects import (
+    Answer,
+    Cancel,
+    Effect,
+    EndLeadership,
+    EndRun,
+    Extend,
+    Run,
+    Start,
+    carry_out,
+)
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -93,7 +103,7 @@ def dead(member: Member) -> tuple[Effect, ...]:
 
 
 def running_with(*errands: CommandKind, **changes: Any) -> Member:
-    """A leader whose controllee runs; its start hooks are done."""
+    """A leader whose scheduler runs; its start hooks are done."""
     member = leader_with(*errands, **changes)
     if CommandKind.PRE_START in errands:
         ended(member, DONE)
@@ -129,14 +139,14 @@ def test_a_start_is_told_whose_place_it_takes(planned: bool, cause: Cause) -> No
 
 
 def test_without_hooks_the_start_waits_for_nothing() -> None:
-    """The victory itself starts the controllee."""
+    """The victory itself starts the scheduler."""
     member = leader_of(rules_of(), B)
     assert member.state.leading
     assert member.state.leading.started
 
 
 def test_pre_start_comes_first() -> None:
-    """The controllee starts once HAD_PRE_START is done; until then nothing is extended."""
+    """The scheduler starts once HAD_PRE_START is done; until then nothing is extended."""
     member = leader_with(CommandKind.PRE_START)
     assert runs_now(member) is CommandKind.PRE_START
     told = member.wait(500) + ack(member, B)
@@ -156,7 +166,7 @@ def test_veto(outcome: Outcome) -> None:
     ack(member, B)
     told = ended(member, outcome)
     assert "vetoed by HAD_PRE_START: exit code 1" in reasons(told)
-    assert of(told, Stop)
+    assert of(told, EndLeadership)
     assert not of(told, Start)
     assert begins(dead(member)) == [CommandKind.POST_STOP]
     (word,) = {(w.successor, w.proof.secret) for w in sent(ended(member, DONE), Resign)}
@@ -186,8 +196,8 @@ def test_a_planned_stop() -> None:
         A,
         B,
     )
-    assert not of(told, Stop)
-    assert of(ended(member, FAILED), Stop)
+    assert not of(told, EndLeadership)
+    assert of(ended(member, FAILED), EndLeadership)
     told = dead(member)
     assert begins(told) == [CommandKind.POST_STOP]
     assert not sent(told, Resign)
@@ -202,7 +212,7 @@ def test_forced_end_waits_for_nothing() -> None:
     hook = member.state.hooks.running
     assert hook
     told = member.wait(4000)
-    assert of(told, Stop)[0].kill
+    assert of(told, EndLeadership)[0].kill
     assert [cancel.id for cancel in of(told, Cancel)] == [hook.id]
     assert member.state.hooks.unwanted
     assert not begins(dead(member))
@@ -232,7 +242,7 @@ def test_a_stop_cancels_the_start() -> None:
     member = leader_with(CommandKind.PRE_START, CommandKind.PRE_STOP)
     told = member.feed(Shutdown("SIGTERM"))
     assert of(told, Cancel)
-    assert of(told, Stop)
+    assert of(told, EndLeadership)
     member.feed(CommandFinished(member.state.errand_serial, UNKNOWN))
     assert sent(dead(member), Goodbye)
 
@@ -264,13 +274,13 @@ def test_a_restart_waits_for_post_stop() -> None:
 
 
 def test_post_start_once() -> None:
-    """A controllee that daemonises has started once."""
+    """A scheduler that daemonises has started once."""
     member = leader_with(CommandKind.POST_START)
     assert begins(tree(member, ControlleeState.RUNNING, pid=7)) == [CommandKind.POST_START]
     assert not begins(tree(member, ControlleeState.RUNNING, pid=8))
     told = ended(member, FAILED, "exit code 9")
     assert "HAD_POST_START failed: exit code 9" in reasons(told)
-    assert not of(told, Stop)
+    assert not of(told, EndLeadership)
 
 
 def test_resign_waits_for_the_last_post_stop() -> None:
@@ -279,7 +289,7 @@ def test_resign_waits_for_the_last_post_stop() -> None:
     ack(member, B)
     told = tree(member, ControlleeState.STOPPED, because="exit code 5")
     assert begins(told) == [CommandKind.POST_STOP]
-    assert of(told, Stop)
+    assert of(told, EndLeadership)
     assert not sent(dead(member), Resign)
     assert sent(ended(member, DONE), Resign)
 
@@ -351,8 +361,8 @@ def test_a_hung_controllee_is_restarted() -> None:
     """Three failures in a row end the tree; the leadership goes on, and it starts again."""
     member = checked()
     for _ in range(2):
-        assert not of(probe(member, FAILED), End)
-    (end,) = of(probe(member, FAILED), End)
+        assert not of(probe(member, FAILED), EndRun)
+    (end,) = of(probe(member, FAILED), EndRun)
     assert end.because == "NEGOTIATOR hangs: 3 probes in a row failed (exit code 1)"
     told = tree(member, ControlleeState.STOPPED, because="signal 15")
     assert "NEGOTIATOR hangs: 3 probes in a row failed (exit code 1); signal 15" in reasons(told)
@@ -382,8 +392,8 @@ def test_one_success_forgives() -> None:
     """Failures count in a row only."""
     member = checked()
     for outcome in (FAILED, FAILED, DONE, FAILED, FAILED):
-        assert not of(probe(member, outcome), End)
-    assert of(probe(member, FAILED), End)
+        assert not of(probe(member, outcome), EndRun)
+    assert of(probe(member, FAILED), EndRun)
 
 
 def test_well_again_is_told_once() -> None:
@@ -401,23 +411,23 @@ def test_unknown_is_not_failed() -> None:
     member = checked()
     told = tuple(effect for _ in range(20) for effect in probe(member, UNKNOWN, "no such file"))
     assert reasons(told) == "the probe of NEGOTIATOR tells nothing: no such file"
-    assert not of(told, End)
+    assert not of(told, EndRun)
 
 
 def test_start_grace() -> None:
     """Before the first success failures within the grace do not count; after it they do."""
     member = checked(start_grace_ms=Millis(5000), check_failures=1)
     for _ in range(3):
-        assert not of(probe(member, FAILED), End)
+        assert not of(probe(member, FAILED), EndRun)
     probe(member, DONE)
-    assert of(probe(member, FAILED), End)
+    assert of(probe(member, FAILED), EndRun)
 
 
 def test_slow_starter_that_never_is_well() -> None:
     """After the grace it counts as hung."""
     member = checked(start_grace_ms=Millis(3000), check_failures=1)
     told: tuple[Effect, ...] = ()
-    while not of(told, End):
+    while not of(told, EndRun):
         told = probe(member, FAILED)
     assert member.now > 3000
 
@@ -431,7 +441,7 @@ def test_probe_while_leaving() -> None:
         member.wait(100)
         ack(member, B)
     member.feed(Shutdown("SIGTERM"))
-    assert not of(member.feed(CommandFinished(member.state.check.id, FAILED)), End)
+    assert not of(member.feed(CommandFinished(member.state.check.id, FAILED)), EndRun)
     assert not begins(member.wait(1500))
 
 
@@ -502,7 +512,7 @@ def test_a_fence_that_fails_puts_the_take_over_off() -> None:
     for wait in (2, 4):
         assert member.state.candidacy
         told = member.feed(CommandFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
-        assert f"tried again in {wait} s" in reasons(told)
+        assert f"tried again in {wait:.1f} s" in reasons(told)
         assert member.role() is Role.PASSIVE
         member.wait(wait * 1000 - 10)
         assert member.role() is Role.PASSIVE
@@ -605,12 +615,16 @@ class Recorder:
 def test_hands_and_words() -> None:
     """Each effect meets the method of its name, and has words."""
     hands: Any = Recorder()
-    effects = (End(Term(7), "it hangs"), Run(1, CommandKind.CHECK, Term(7), Cause.BOOT), Cancel(1))
+    effects = (
+        EndRun(Term(7), "it hangs"),
+        Run(1, CommandKind.CHECK, Term(7), Cause.BOOT),
+        Cancel(1),
+    )
     carry_out(effects, hands)
     assert hands.did == [
-        "end_tree: ends the controllee, term 7 goes on: it hangs",
+        "end_tree: ends the scheduler, term 7 goes on: it hangs",
         "run_errand: runs CHECK",
-        "cancel: kills its errand 1",
+        "cancel: kills its command 1",
     ]
 
 
@@ -640,7 +654,7 @@ def answered(effects: tuple[Effect, ...]) -> str:
 def test_a_restart_ends_the_controllee_and_starts_it_in_the_same_leadership() -> None:
     member = running_with()
     term, told = member.state.term, restart(member)
-    assert [end.term for end in of(told, End)] == [term]
+    assert [end.term for end in of(told, EndRun)] == [term]
     assert answered(restart(member)) == "NEGOTIATOR is being restarted already"
     assert "ended for its restart" in reasons(tree(member, ControlleeState.STOPPED))
     assert [start.term for start in of(member.wait(10), Start)] == [term]
@@ -649,7 +663,7 @@ def test_a_restart_ends_the_controllee_and_starts_it_in_the_same_leadership() ->
 def test_a_restart_waits_for_the_hook_before_a_stop() -> None:
     member = running_with(CommandKind.PRE_STOP)
     assert begins(restart(member)) == [CommandKind.PRE_STOP]
-    assert of(ended(member, DONE), End)
+    assert of(ended(member, DONE), EndRun)
 
 
 def test_a_controllee_that_ends_while_the_hook_runs_is_not_ended_again() -> None:
@@ -658,7 +672,7 @@ def test_a_controllee_that_ends_while_the_hook_runs_is_not_ended_again() -> None
     running = member.state.hooks.running
     tree(member, ControlleeState.STOPPED)
     assert running is not None
-    assert not of(member.feed(CommandFinished(running.id, DONE, "")), End)
+    assert not of(member.feed(CommandFinished(running.id, DONE, "")), EndRun)
 
 
 def test_a_controllee_that_waits_for_its_restart_is_started_now() -> None:
@@ -683,7 +697,7 @@ def test_why_nothing_is_restarted() -> None:
     assert answered(restart(leaving)) == f"{A} is leaving: an upgrade"
 
 
-# --- a controllee that hadelect did not start ---
+# --- a scheduler that hadelect did not start ---
 
 
 def test_who_finds_a_foreign_controllee_does_not_stand() -> None:

@@ -99,7 +99,7 @@ def test_a_healthy_follower() -> None:
     assert lines(follower()) == [
         "cm2:51450 does not lead: cm1:51450 leads term 64, heard 0.4 s ago",
         "! cm1:51450 counts as alive; after 3 s of silence it is suspected (2.6 s left)",
-        "! promised silence to cm1:51450 (term 64) (2.6 s left)",
+        "! votes for no other member while cm1:51450 leads (term 64) (2.6 s left)",
         "hears 3 of 3 voters, itself included; 2 must agree",
         "it would lead after cm1:51450 fell silent, died or resigned; now: " + MOVE,
         "priority 1: entry 2 of 3 in HAD_LIST",
@@ -194,8 +194,8 @@ def test_a_member_without_memory_in_mode_none() -> None:
     said = lines(member)
     assert said[0] == "cm2:51450 does not lead, nor does anybody that it hears"
     assert (
-        "! mute: after a first start, a reboot or a lost disk it may have promised silence to a"
-        " leader that it does not know (3.0 s left)" in said
+        "! its vote does not count yet: after a first start, a reboot or a lost disk, a leader"
+        " that it has forgotten may still count on it (3.0 s left)" in said
     )
     assert "! it has just started and not heard cm1:51450, cm3:51450 yet (3.0 s left)" in said
     assert "arbitration none: all that it hears must agree: nobody" in said
@@ -235,7 +235,7 @@ def test_an_unfit_member_says_how_much_longer() -> None:
         controllee=replace(member.state.controllee, state=ControlleeState.STOPPING),
         promise_serial=99,
     )
-    assert "! its own controllee is not verified dead yet" in lines(member)
+    assert "! its own scheduler is not verified dead yet" in lines(member)
     assert "! its disk has not taken its last promise yet" in lines(member)
 
 
@@ -253,7 +253,7 @@ def test_silence_the_turn_and_the_questions() -> None:
         member.wait(10)
     assert lines(member)[0].startswith("cm3:51450 stands for leader: no Alive from cm1:51450")
     assert "asks all whether they would vote for it" in lines(member)
-    assert "! has 1 of 2 grants: cm3:51450" in lines(member)
+    assert "! has 1 of 2 votes: cm3:51450" in lines(member)
     assert "! cm2:51450 follows cm1:51450 (term 64) and votes for nobody else" in lines(member)
     candidacy = member.state.candidacy
     assert candidacy is not None
@@ -261,14 +261,15 @@ def test_silence_the_turn_and_the_questions() -> None:
     said = lines(member)
     assert f"asks for votes in term {member.state.candidacy.term}" in said  # type: ignore[union-attr]
     assert "! its own vote is not on its disk yet" in said
-    assert "! has 0 of 2 grants: nobody" in said
+    assert "! has 0 of 2 votes: nobody" in said
     member.feed(Persisted(member.state.record.serial))
     term = member.state.candidacy.term  # type: ignore[union-attr]
-    member.hear(B, Refused(term, VoteDenial.MUTE, standing(mute=True)))
+    member.hear(B, Refused(term, VoteDenial.MUTE, standing(vote_embargoed=True)))
     assert any(
-        "! cm2:51450 refuses: it is mute after a first start" in line for line in lines(member)
+        "! cm2:51450 refuses: its vote does not count yet after a first start" in line
+        for line in lines(member)
     )
-    assert any("cm2:51450 could not lead: mute" in line for line in lines(member))
+    assert any("cm2:51450 could not lead: its vote does not" in line for line in lines(member))
     assert Topic.OWN_VOTE_UNWRITTEN not in topics(member)
 
 
@@ -280,7 +281,7 @@ def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
     member.hear(B, Report(standing()))
     while member.state.role is not Role.ELECTION:
         member.wait(10)
-    assert "! has 1 of 2 grants: cm1:51450" in lines(member)
+    assert "! has 1 of 2 votes: cm1:51450" in lines(member)
     member.state = replace(member.state, candidacy=None)  # Between two phases.
     assert lines(member)[0] == "cm1:51450 stands for leader: "
 
@@ -297,7 +298,7 @@ def test_enough_grants_hold_nothing_back() -> None:
     assert candidacy is not None
     member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, standing()))
     member.hear(C, PreVoteReply(candidacy.since, None, standing()))
-    assert "has 2 of 2 grants: cm2:51450, cm3:51450" in lines(member)
+    assert "has 2 of 2 votes: cm2:51450, cm3:51450" in lines(member)
     assert any("objects once" in line for line in lines(member))
 
 
@@ -334,9 +335,10 @@ def test_a_vote_holds_back_until_its_time() -> None:
     member.hear(B, ask)
     member.feed(Persisted(member.state.record.serial))
     assert any(
-        line.startswith("! promised silence to cm2:51450 (term 65)") for line in lines(member)
+        line.startswith("! votes for no other member while cm2:51450 leads (term 65)")
+        for line in lines(member)
     )
-    assert any("it may lead once this is over: promised" in line for line in lines(member))
+    assert any("it may lead once this is over: votes for no" in line for line in lines(member))
 
 
 def test_the_peers() -> None:
@@ -447,7 +449,7 @@ def test_a_machine_that_is_no_member() -> None:
 def test_a_paused_leader_misses_no_voters() -> None:
     """Nobody takes over because of the pause, not because too few voters would be left."""
     member = leader_of(rules_of(A), B, C)
-    hold = Hold(A, untouched=True, because="upgrade", since=0)
+    hold = Hold(A, is_pause=True, because="upgrade", since=0)
     told = explain(replace(member.rules, hold=hold, lists=((A,),)), member.state, member.now)
     found = {line.topic for line in told}
     assert Topic.NO_SUCCESSOR in found
@@ -457,9 +459,9 @@ def test_a_paused_leader_misses_no_voters() -> None:
 def test_a_mute_voter_is_no_reserve() -> None:
     """Its vote does not count yet, whether it is a peer or this member."""
     member = leader_of(rules_of(), B, C)
-    mute = replace(member.state, mute_until=Millis(member.now + 1))
+    mute = replace(member.state, embargo_until=Millis(member.now + 1))
     assert failures_left(member.rules, mute, member.now) == 0
-    member.hear(C, Report(standing(mute=True)))
+    member.hear(C, Report(standing(vote_embargoed=True)))
     assert failures_left(member.rules, member.state, member.now) == 0
 
 
@@ -467,6 +469,6 @@ def test_a_pause_is_not_repeated_for_each_peer() -> None:
     """It says nothing about that peer."""
     member = leader_of(rules_of(), B, C)
     member.hear(C, Report(standing(fit=False, unfit_because=f"paused: {A} keeps the scheduler")))
-    paused = replace(member.rules, hold=Hold(A, untouched=True, because="work", since=0, until=0))
+    paused = replace(member.rules, hold=Hold(A, is_pause=True, because="work", since=0, until=0))
     told = explain(paused, member.state, member.now)
     assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in told]

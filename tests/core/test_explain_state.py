@@ -39,7 +39,7 @@ def test_a_leader_says_what_its_start_waits_for() -> None:
 
 
 def test_a_leader_says_that_its_state_goes_nowhere() -> None:
-    """It goes on; its controllee runs."""
+    """It goes on; its scheduler runs."""
     member = running(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, problem="no answer")))
     assert "! its state goes nowhere: no answer" in lines(member)

@@ -51,11 +51,11 @@ def test_an_instant_of_another_boot_says_nothing() -> None:
 def test_a_mute_member_that_stops_writes_down_until_when() -> None:
     """A restart does not make it speak sooner."""
     member = Member(rules_of(C), found=None)
-    until = member.state.mute_until
+    until = member.state.embargo_until
     (written,) = of(member.feed(Shutdown("SIGTERM")), Persist)
-    assert (written.record.clean, written.record.mute_until) == (True, until)
+    assert (written.record.clean, written.record.embargo_until) == (True, until)
     again = boot(rules_of(C), written.record, same_boot=True, now=Millis(100)).state
-    assert again.mute_until == until
+    assert again.embargo_until == until
 
 
 def test_an_ack_that_was_under_way_for_long_is_worth_as_much_less() -> None:
@@ -74,9 +74,9 @@ def test_an_ack_that_was_under_way_for_long_is_worth_as_much_less() -> None:
 def test_who_promised_silence_does_not_stand() -> None:
     """Not even where patience is over."""
     member = Member(rules_of(C))
-    state = replace(member.state, mute_until=Millis(0), patience_until=Millis(0))
+    state = replace(member.state, embargo_until=Millis(0), patience_until=Millis(0))
     assert obstacle(member.rules, state, Millis(100)) == ""
     promised = replace(state, promise=Promise(Term(64), A, Millis(101)))
-    assert "promised silence to" in obstacle(member.rules, promised, Millis(100))
+    assert "votes for no other member" in obstacle(member.rules, promised, Millis(100))
     assert obstacle(member.rules, promised, Millis(101)) == ""
     assert member.role() is Role.PASSIVE

@@ -47,9 +47,9 @@ from tests.core.member import (
 )
 from tests.core.test_pool_config import agree, agreed, config_of
 
-PAUSE = Hold(A, untouched=True, because="a new slurm.conf", since=1)
+PAUSE = Hold(A, is_pause=True, because="a new slurm.conf", since=1)
 MINUTE = replace(PAUSE, until=61)
-DISABLE = Hold(A, untouched=False, because="a quiet weekend", since=1)
+DISABLE = Hold(A, is_pause=False, because="a quiet weekend", since=1)
 
 
 def held_by(hold, *members, term=64, number=3):
@@ -58,7 +58,7 @@ def held_by(hold, *members, term=64, number=3):
 
 
 def holding(hold, **options):
-    """A leader whose pool is held, with a running controllee."""
+    """A leader whose pool is held, with a running scheduler."""
     leader = agreed(replace(rules_of(), **options), B, C)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
     leader.feed(HoldPool(1, hold, "an operator asks"))

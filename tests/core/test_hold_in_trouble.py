@@ -291,7 +291,7 @@ def test_after_force_a_member_without_memory_waits_for_nobody_of_its_file():
     """It was removed, and has heard only one of the others."""
     member = Member(rules_of(C), None)
     member.hear(A, OffersConfig(config_of(A, B)))
-    member.hear(A, Report(standing(blank=False, known_term=64)))
+    member.hear(A, Report(standing(never_saw_leader=False, known_term=64)))
     member.wait(2 * LONGEST_LEASE_MS)
     member.feed(ForcePool(1, (A, B), "burnt"))
     assert leads_soon(member)

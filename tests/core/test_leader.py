@@ -2,7 +2,17 @@
 
 import pytest
 
-from hadelect.core.effects import Answer, ChangeTerm, Emit, Extend, Persist, Quit, Send, Start, Stop
+from hadelect.core.effects import (
+    Answer,
+    ChangeTerm,
+    Emit,
+    EndLeadership,
+    Extend,
+    Persist,
+    Quit,
+    Send,
+    Start,
+)
 from hadelect.core.events import (
     ControlleeChanged,
     DeathNotice,
@@ -167,7 +177,9 @@ def test_an_isolated_leader_of_a_majority_gives_up_in_time() -> None:
     until = member.state.leading.authority_until if member.state.leading else 0
     told = member.wait(until - member.now)
     assert member.role() is Role.PASSIVE
-    assert drop(told, Stop) == [Stop(Term(64), kill=True, because=reasons(told).split("; ")[-1])]
+    assert drop(told, EndLeadership) == [
+        EndLeadership(Term(64), kill=True, because=reasons(told).split("; ")[-1])
+    ]
     proof = member.feed(dead(64))
     assert sent(proof, Resign, C)[0].proof == proof_of(A, 64)
 
@@ -214,12 +226,12 @@ def test_a_frozen_leader_in_mode_none_loses_its_authority_too() -> None:
     """It counts from the last Alive sent."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
     told = member.late(3100)
-    assert drop(told, Stop)
+    assert drop(told, EndLeadership)
     assert member.role() is Role.PASSIVE
 
 
 def test_mode_none_the_senior_of_two_leaders_stays_in_a_term_above_both() -> None:
-    """Its controllee is not touched; the new term is led once it is durable."""
+    """Its scheduler is not touched; the new term is led once it is durable."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
     told = member.hear(B, say_alive(B, 129, hears=(A,)))
     (persist,) = of(told, Persist)
@@ -228,7 +240,7 @@ def test_mode_none_the_senior_of_two_leaders_stays_in_a_term_above_both() -> Non
     assert not of(member.hear(B, say_alive(B, 129, hears=(A,))), Persist)
     told = member.feed(Persisted(persist.record.serial))
     assert of(told, ChangeTerm) == [ChangeTerm(Term(64), Term(192))]
-    assert not of(told, Stop)
+    assert not of(told, EndLeadership)
     assert sent(told, Alive, B)[0].term == 192
     ran = ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=9)
     member.feed(ran)
@@ -269,13 +281,13 @@ def test_mode_none_the_junior_of_two_leaders_stops_first_and_then_follows() -> N
     member = leader_of(rules_of(B, NONE), C)
     said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(100))
     stale = standing(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
-    assert not of(member.hear(C, Report(stale)), Stop)
-    assert not of(member.hear(C, Report(said)), Stop)
+    assert not of(member.hear(C, Report(stale)), EndLeadership)
+    assert not of(member.hear(C, Report(said)), EndLeadership)
     member.wait(500)
     old = standing(term=Term(64), leader=A, leader_heard_ms=Millis(600))
-    assert not of(member.hear(C, Report(old)), Stop)
+    assert not of(member.hear(C, Report(old)), EndLeadership)
     told = member.hear(C, Report(said))
-    assert of(told, Stop)[0].kill
+    assert of(told, EndLeadership)[0].kill
     assert "says cm3" in reasons(told)
     member.follow(A, 64)
     assert member.state.leader == A
@@ -288,18 +300,18 @@ def test_mode_none_who_follows_a_later_leader_is_no_rival_whatever_a_third_membe
     member = leader_of(rules_of(B, NONE), C)
     late = Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
     member.hear(A, Report(standing(term=Term(65), leader=B)))
-    assert not of(member.hear(C, late), Stop)
+    assert not of(member.hear(C, late), EndLeadership)
     member.wait(member.rules.lease_ms)
-    assert not of(member.hear(C, late), Stop)
+    assert not of(member.hear(C, late), EndLeadership)
     member.wait(500)
-    assert of(member.hear(C, late), Stop)
+    assert of(member.hear(C, late), EndLeadership)
 
 
 def test_mode_none_a_leader_that_is_no_member_is_no_reason_to_yield() -> None:
     """Whoever names it has another list: any entry of ours outranks it."""
     member = leader_of(rules_of(B, NONE), C)
     stranger = Report(standing(term=Term(member.state.term + 64), leader=Name("cm9:51450")))
-    assert not of(member.hear(C, stranger), Stop)
+    assert not of(member.hear(C, stranger), EndLeadership)
     assert member.role() is Role.LEADER
 
 
@@ -319,14 +331,14 @@ def test_mode_none_a_third_member_that_follows_the_junior_moves_nobody() -> None
     """It will hear the senior."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
     said = standing(term=Term(65), leader=B, leader_heard_ms=Millis(0))
-    assert not of(member.hear(C, Report(said)), Stop)
+    assert not of(member.hear(C, Report(said)), EndLeadership)
 
 
 def test_mode_majority_a_later_leadership_ends_an_earlier_one() -> None:
     """It has lost its authority already; an earlier one is answered, never obeyed."""
     member = leader_of(rules_of(), B, C)
-    assert not of(member.hear(B, say_alive(B, 1)), Stop)
-    assert of(member.hear(B, say_alive(B, 65)), Stop)
+    assert not of(member.hear(B, say_alive(B, 1)), EndLeadership)
+    assert of(member.hear(B, say_alive(B, 65)), EndLeadership)
     assert member.state.leader == B
 
 
@@ -345,7 +357,7 @@ def test_a_follower_in_mode_none_prefers_the_senior_of_two_leaders() -> None:
     assert (member.state.leader, member.state.term) == (B, 65)  # Its own word is the truth.
 
 
-# --- the controllee ---
+# --- the scheduler ---
 
 
 def test_a_controllee_that_ends_is_restarted_with_backoff() -> None:
@@ -361,7 +373,9 @@ def test_a_controllee_that_ends_is_restarted_with_backoff() -> None:
     assert not drop(member.wait(249), Start)
     assert len(drop(member.wait(1), Start)) == 1
     told = member.feed(ended(64))
-    assert of(told, Stop) == [Stop(Term(64), kill=False, because=of(told, Stop)[0].because)]
+    assert of(told, EndLeadership) == [
+        EndLeadership(Term(64), kill=False, because=of(told, EndLeadership)[0].because)
+    ]
     told = member.feed(dead(64))
     assert sent(told, Resign, B)[0].successor == B
     assert "3 times" in member.state.fitness.controllee
@@ -369,7 +383,7 @@ def test_a_controllee_that_ends_is_restarted_with_backoff() -> None:
 
 
 def test_the_last_fit_member_goes_on_trying() -> None:
-    """A cooldown would only keep the pool without a controllee. Who can lead gets the place."""
+    """A cooldown would only keep the pool without a scheduler. Who can lead gets the place."""
     leader = leader_of(rules_of(), B, C)
     for peer in (B, C):
         leader.hear(peer, Report(standing(fit=False)))
@@ -382,7 +396,7 @@ def test_the_last_fit_member_goes_on_trying() -> None:
             ack(leader, peer, fit=False)
         assert of(leader.wait(1), Start)
     leader.hear(B, Report(standing()))
-    assert of(leader.feed(ended(64, exec_failed=True)), Stop)
+    assert of(leader.feed(ended(64, exec_failed=True)), EndLeadership)
 
 
 def test_a_relapse_doubles_the_cooldown() -> None:
@@ -422,7 +436,7 @@ def test_an_operator_says_that_the_cause_is_repaired() -> None:
 
 
 def test_a_leader_does_not_wait_for_the_next_restart() -> None:
-    """Its controllee has ended twice, the cause is repaired: it is started at once."""
+    """Its scheduler has ended twice, the cause is repaired: it is started at once."""
     member = leader_of(rules_of(), B)
     for pause in (0, 250):
         member.feed(ended(64))
@@ -518,7 +532,7 @@ def test_a_handover_sends_alive_until_the_tree_is_dead() -> None:
     """Then Resign, with the secret and the successor, to all; and the operator is answered."""
     member = leader_of(rules_of(), B, C)
     told = member.feed(Handover(5, C, "maintenance"))
-    assert of(told, Stop) == [Stop(Term(64), kill=False, because="maintenance")]
+    assert of(told, EndLeadership) == [EndLeadership(Term(64), kill=False, because="maintenance")]
     assert member.role() is Role.LEADER
     assert drop(keep_leading(member, 1000, B), Send)
     again = of(member.feed(Handover(6, None, "me too")), Answer)[0]
@@ -626,11 +640,11 @@ def test_a_drained_leader_hands_over_first() -> None:
     """Refused when nobody could take over, unless forced."""
     member = leader_of(rules_of(), B, C)
     told = member.feed(Drain(1, drained=True, because="disk"))
-    assert of(told, Stop)
+    assert of(told, EndLeadership)
     assert sent(member.feed(dead(64)), Resign)[0].successor == B
     alone = leader_of(rules_of(members=(A,)))
     assert not of(alone.feed(Drain(1, drained=True, because="")), Answer)[0].ok
-    assert of(alone.feed(Drain(1, drained=True, because="", force=True)), Stop)
+    assert of(alone.feed(Drain(1, drained=True, because="", force=True)), EndLeadership)
 
 
 def test_a_candidate_that_is_drained_does_not_stand() -> None:
@@ -670,7 +684,7 @@ def test_a_clean_stop_on_a_full_disk_ends_too() -> None:
 def test_a_leader_told_to_stop_resigns_first() -> None:
     """In favour of the most senior fit member; then the record, goodbye, the end."""
     member = leader_of(rules_of(), B, C)
-    assert of(member.feed(Shutdown("SIGTERM")), Stop)
+    assert of(member.feed(Shutdown("SIGTERM")), EndLeadership)
     assert member.feed(Shutdown("SIGTERM")) == ()
     told = member.feed(dead(64))
     assert sent(told, Resign)[0].successor == B
@@ -702,7 +716,7 @@ def test_the_primary_asks_for_its_place() -> None:
 
 
 def test_a_primary_whose_promise_is_not_written_yet_does_not_ask() -> None:
-    """Its disk may hang: then it could not vote for itself, and the controllee moved in vain."""
+    """Its disk may hang: then it could not vote for itself, and the scheduler moved in vain."""
     primary = Member(primary_rules(A))
     primary.hear(B, say_alive(B, 65))
     assert not sent(primary.wait(1100), AskHandover)
@@ -718,7 +732,7 @@ def test_the_leader_hands_over_to_the_primary_only() -> None:
     assert leader.hear(A, asked) == ()
     leader.hear(A, Report(standing()))
     assert leader.hear(A, AskHandover(Term(3), "back")) == ()
-    assert of(leader.hear(A, asked), Stop)
+    assert of(leader.hear(A, asked), EndLeadership)
     assert leader.hear(A, asked) == ()
 
 
@@ -865,17 +879,17 @@ def test_two_that_use_one_name_do_not_flood_the_log() -> None:
 
 
 def test_a_leader_that_can_raise_no_tree_leaves_at_once() -> None:
-    """Its controllee ended and cannot be started again, as on a read-only disk: it does not wait
-    for its restarts to be used up; while the controllee runs it goes on.
+    """Its scheduler ended and cannot be started again, as on a read-only disk: it does not wait
+    for its restarts to be used up; while the scheduler runs it goes on.
     """
     leader = leader_of(rules_of(), B, C)
     leader.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1))
-    assert not of(leader.feed(OrphanStillRunning("x")), Stop)
+    assert not of(leader.feed(OrphanStillRunning("x")), EndLeadership)
     leader.feed(ControlleeChanged(Term(64), ControlleeState.STOPPED, because="it exited"))
     effects = leader.feed(OrphanStillRunning("tree.json: Read-only file system"))
-    assert of(effects, Stop)
+    assert of(effects, EndLeadership)
     assert "cannot be started here again: tree.json" in of(effects, Emit)[-1].because
-    assert not of(leader.feed(OrphanStillRunning("again")), Stop)
+    assert not of(leader.feed(OrphanStillRunning("again")), EndLeadership)
 
 
 def test_a_start_that_meets_no_tree_is_not_tried_again() -> None:
@@ -884,7 +898,7 @@ def test_a_start_that_meets_no_tree_is_not_tried_again() -> None:
     leader.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1))
     leader.feed(ended(64))
     assert of(leader.wait(1), Start)
-    assert of(leader.feed(OrphanStillRunning("tree.json: Read-only file system")), Stop)
+    assert of(leader.feed(OrphanStillRunning("tree.json: Read-only file system")), EndLeadership)
     leader.feed(ended(64))  # What the supervisor says to that start.
     assert leader.state.leaving is not None
 
@@ -893,7 +907,7 @@ def test_a_resignation_with_a_stuck_tree_says_so_and_waits() -> None:
     """Leaving does not pretend that the tree is stopping."""
     member = leader_of(rules_of(), B, C)
     member.feed(ControlleeChanged(Term(64), ControlleeState.STOP_FAILED, because="state D"))
-    assert of(member.feed(Shutdown("SIGTERM")), Stop)
+    assert of(member.feed(Shutdown("SIGTERM")), EndLeadership)
     assert member.state.controllee.state is ControlleeState.STOP_FAILED
 
 
@@ -930,7 +944,7 @@ def test_a_primary_that_is_not_ready_may_hand_over() -> None:
     """It does not ask for its place until it is ready."""
     leader = leader_of(primary_rules(A), B, C)
     leader.feed(ReadinessChanged("its collector is empty"))
-    assert of(leader.feed(Handover(1, B, "why")), Stop)
+    assert of(leader.feed(Handover(1, B, "why")), EndLeadership)
 
 
 def test_a_handover_away_from_a_fit_primary_is_refused() -> None:
@@ -938,7 +952,7 @@ def test_a_handover_away_from_a_fit_primary_is_refused() -> None:
     leader = leader_of(primary_rules(A), B, C)
     (answer,) = of(leader.feed(Handover(1, B, "why")), Answer)
     assert (answer.ok, "drain" in answer.text) == (False, True)
-    assert of(leader.feed(Handover(2, B, "why", force=True)), Stop)
+    assert of(leader.feed(Handover(2, B, "why", force=True)), EndLeadership)
 
 
 def test_nothing_is_handed_to_a_witness() -> None:

@@ -12,8 +12,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.lock import (
     MARKS,
     Claim,
+    FindClaim,
     Lock,
-    Look,
     Read,
     Remember,
     Rename,
@@ -94,7 +94,7 @@ class Files:
     def carry_out(self, request: Any) -> Any:
         self.asked.append(request)
         match request:
-            case Look():
+            case FindClaim():
                 return self.claim
             case Rename(old, new):
                 done = old == self.claim
@@ -230,7 +230,7 @@ def test_a_seat_that_went_to_another_member():
 
 def test_a_rename_that_fails_again_and_again_is_no_vote():
     files = Files()
-    files.carry_out = lambda request: isinstance(request, Look) and files.claim
+    files.carry_out = lambda request: isinstance(request, FindClaim) and files.claim
     (said,) = files.ask(Lock(A, MARK[A]), vote_for(64))
     assert said.refusal is VoteDenial.PROMISED
     ours = Lock(A, MARK[A])
@@ -262,7 +262,7 @@ def test_the_agreed_configuration_lies_beside_the_lock():
     assert files.ask(ours, OffersConfig(replace(config, number=0))) == ()
     said = files.ask(Lock(B, MARK[B]), vote_for(65, proof=proof_of(A, 64)))
     assert (said[0].refusal, said[1]) == (VoteDenial.OLD_CONFIG, OffersConfig(config))
-    files.carry_out = lambda request: isinstance(request, Look) and files.claim
+    files.carry_out = lambda request: isinstance(request, FindClaim) and files.claim
     assert files.ask(ours, OffersConfig(replace(config, number=2))) == ()
 
 
@@ -300,7 +300,7 @@ def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
     assert files.asked.count(Touch()) == 2
     files.twist = lambda answer: False if answer is True else answer
     files.ask(standby, vote_for(65))
-    assert files.asked[-2:] == [Touch(), Look()]
+    assert files.asked[-2:] == [Touch(), FindClaim()]
 
 
 def test_the_leaders_lock_is_remembered_once():
@@ -385,8 +385,8 @@ def test_what_a_member_without_the_lock_explains():
 
 def test_a_lost_disk_makes_nobody_mute():
     """The lock remembers for all."""
-    assert Member(RULES, None).state.mute_until < 0
-    assert Member(rules_of(A, members=(A, B)), None).state.mute_until > 0
+    assert Member(RULES, None).state.embargo_until < 0
+    assert Member(rules_of(A, members=(A, B)), None).state.embargo_until > 0
 
 
 def test_nobody_is_forced_out():

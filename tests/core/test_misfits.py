@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.core.effects import Emit, Stop
+from hadelect.core.effects import Emit, EndLeadership
 from hadelect.core.events import ControlleeChanged, PeerRefused
 from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
@@ -119,10 +119,10 @@ def test_two_leaders_that_refuse_each_other(
 ) -> None:
     """A partition heals: mode none yields to mode majority, else the junior one to the senior."""
     leader = leader_of(rules_of(B, ours), A, C)
-    assert not of(leader.feed(misfit(name, theirs, Role.PASSIVE)), Stop)
+    assert not of(leader.feed(misfit(name, theirs, Role.PASSIVE)), EndLeadership)
     told = leader.feed(misfit(name, theirs, Role.LEADER))
     assert (leader.role() is Role.LEADER) is stays
-    assert bool(of(told, Stop)) is not stays
+    assert bool(of(told, EndLeadership)) is not stays
     assert ("leads, too, and refuses us" in reasons(told)) is not stays
 
 

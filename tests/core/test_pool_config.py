@@ -111,7 +111,7 @@ def test_a_change_is_done_only_when_its_own_list_is_agreed():
 
 def test_a_member_without_memory_knows_who_its_file_names():
     """Its disk may hold an old value: those in the file may know better."""
-    found = Record(forgetful=True, config=config_of(A, B))
+    found = Record(started_without_record=True, config=config_of(A, B))
     member = Member(rules_of(), found)
     assert [peer.name for peer in member.state.peers] == [B, C]
     member.hear(C, Report(standing()))

@@ -1,4 +1,4 @@
-"""A member whose controllee would be of no use yet stands last, and leads if there is no other."""
+"""A member whose scheduler would be of no use yet stands last, and leads if there is no other."""
 
 from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Handover, Persisted, ReadinessChanged

@@ -15,10 +15,10 @@ from hadelect.core.record import (
     Beginning,
     Foreign,
     Head,
-    Line,
     NewerFormat,
     NewRules,
     NotPlain,
+    RecordLine,
     Replay,
     Snapshot,
     Step,
@@ -44,7 +44,7 @@ class Tape:
         self.rules = rules
         self.state = decision.state
         begun = Beginning(rules, found, True, Millis(0), digest(decision.effects))
-        self.lines: list[Line] = [
+        self.lines: list[RecordLine] = [
             Head(FORMAT, "0.1.0", "2026-01-01T00:00:00.000Z", Millis(0)),
             begun,
         ]
@@ -55,12 +55,12 @@ class Tape:
         self.lines.append(stepped(Millis(now), event, decision.effects))
         return decision.effects
 
-    def written(self) -> list[Line]:
+    def written(self) -> list[RecordLine]:
         """As they come back from disk."""
         return [decode_line(encode_line(line)) for line in self.lines]
 
 
-def differences(lines: list[Line], player: Replay | None = None) -> list[str]:
+def differences(lines: list[RecordLine], player: Replay | None = None) -> list[str]:
     player = player or Replay()
     return [played.difference for line in lines if (played := player.play(line)).difference]
 
@@ -169,13 +169,13 @@ def test_new_rules_decide_what_comes_after() -> None:
         ([NewRules(rules_of())], "the beginning of the file is missing"),
     ],
 )
-def test_what_cannot_be_replayed_says_why(lines: list[Line], says: str) -> None:
+def test_what_cannot_be_replayed_says_why(lines: list[RecordLine], says: str) -> None:
     """Another format, a file without its beginning."""
     with pytest.raises(ValueError, match=says):
         differences(lines)
 
 
-def another_release(lines: list[Line]) -> list[Line]:
+def another_release(lines: list[RecordLine]) -> list[RecordLine]:
     head = lines[0]
     assert isinstance(head, Head)
     return [replace(head, software="another"), *lines[1:]]
@@ -221,7 +221,7 @@ def test_a_core_that_cannot_go_on_with_anothers_state_shows_it() -> None:
     assert [player.play(line).difference for line in lines[:4]] == ["", "", "AssertionError", ""]
 
 
-def with_more(line: Line, name: str) -> str:
+def with_more(line: RecordLine, name: str) -> str:
     """A line whose value of that name has a field that our core does not know."""
     plain = json.loads(encode_line(line))
     plain[name]["more"] = 1

@@ -83,7 +83,7 @@ def test_the_place_of_the_whole_is_named_too() -> None:
         decode(str, 5)
 
 
-@pytest.mark.parametrize("kind", [float, dict[str, int], int | str, Leaf | int])
+@pytest.mark.parametrize("kind", [float, dict[str, int], int | bool, Leaf | int])
 def test_a_type_without_a_codec_is_our_mistake(kind: Any) -> None:
     """Found when the codec is made, not when a value comes by."""
     with pytest.raises(TypeError, match="no codec for"):

@@ -8,14 +8,14 @@ from hadelect.core.effects import (
     Cancel,
     Effect,
     Emit,
-    End,
+    EndLeadership,
+    EndRun,
     Extend,
     Persist,
     Record,
     Run,
     Send,
     Start,
-    Stop,
 )
 from hadelect.core.events import (
     CommandFinished,
@@ -112,12 +112,12 @@ def deadline(member: Member) -> int:
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("changes", [LONG, SHORT, {"margin_ms": 1400}, {"restart_limit": 1}])
 def test_a_reload_moves_nothing(mode: Arbitration, changes: dict[str, Any]) -> None:
-    """The leader leads on in its term, its controllee is not touched, all hear of it at once."""
+    """The leader leads on in its term, its scheduler is not touched, all hear of it at once."""
     member = leader_of(rules_of(arbitration=mode), B, C)
     term = member.state.term
     told = reload(member, **changes)
     assert (member.role(), member.state.term) == (Role.LEADER, term)
-    assert not of(told, Stop)
+    assert not of(told, EndLeadership)
     assert not of(told, Start)
     assert [word.lease_ms for word in sent(told, Alive)] == [member.rules.lease_ms] * 2
     assert reasons(told) == "reload: other timings"
@@ -414,7 +414,7 @@ DONE, FAILED = Outcome.DONE, Outcome.FAILED
 
 
 def started(**changes: Any) -> Member:
-    """A leader whose controllee runs; what it runs of its hooks has not ended."""
+    """A leader whose scheduler runs; what it runs of its hooks has not ended."""
     member = leader_of(replace(rules_of(), **changes), B, C)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     return member
@@ -439,20 +439,20 @@ def runs(effects: tuple[Effect, ...]) -> list[CommandKind]:
 
 
 def test_a_probe_that_comes_with_a_reload_is_run_at_once() -> None:
-    """The controllee that runs is probed, not only the next one."""
+    """The scheduler that runs is probed, not only the next one."""
     member = started()
     reload(member, **PROBED)
     assert runs(passes(member, 0.5)) == [CommandKind.CHECK]
 
 
 def test_a_probe_that_comes_with_a_reload_has_the_start_grace() -> None:
-    """A probe that never works touches the controllee after the grace at the earliest."""
+    """A probe that never works touches the scheduler after the grace at the earliest."""
     member = started()
     reload(member, **PROBED, start_grace_ms=Millis(25_000))
     for _ in range(3):
-        assert not of(probes(member, FAILED), End)
+        assert not of(probes(member, FAILED), EndRun)
     assert member.state.check.failures == 1
-    assert of(probes(member, FAILED), End)
+    assert of(probes(member, FAILED), EndRun)
 
 
 def test_a_probe_that_goes_is_forgotten() -> None:
@@ -464,16 +464,16 @@ def test_a_probe_that_goes_is_forgotten() -> None:
     (cancel,) = of(reload(member, errands=()), Cancel)
     assert not runs(passes(member, 12))
     member.feed(CommandFinished(cancel.id, FAILED))
-    assert not of(reload(member, **PROBED), End)
+    assert not of(reload(member, **PROBED), EndRun)
     assert member.state.check.failures == 0
-    assert not of(probes(member, FAILED), End)
+    assert not of(probes(member, FAILED), EndRun)
 
 
 def test_a_probe_that_goes_has_said_why_the_tree_ends() -> None:
     """What hangs is being ended already: its end keeps that reason."""
     member = started(**PROBED, start_grace_ms=Millis(0))
     probes(member, FAILED)
-    assert of(probes(member, FAILED), End)
+    assert of(probes(member, FAILED), EndRun)
     reload(member, errands=())
     told = member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED))
     assert "NEGOTIATOR ended: NEGOTIATOR hangs: 2 probes in a row failed" in reasons(told)
@@ -487,8 +487,8 @@ def test_failures_of_another_probe_do_not_count() -> None:
     assert member.state.check.failures == 1
     reload(member, check_failures=2, check_digest="right path")
     assert member.state.check.failures == 0
-    assert not of(probes(member, FAILED), End)
-    assert of(probes(member, FAILED), End)
+    assert not of(probes(member, FAILED), EndRun)
+    assert of(probes(member, FAILED), EndRun)
 
 
 def test_a_shorter_interval_of_probes_counts_at_once() -> None:
@@ -511,7 +511,7 @@ def test_a_running_probe_survives_other_limits() -> None:
     running = member.state.check.id
     told = reload(member, check_failures=1)
     assert (of(told, Cancel), member.state.check.id) == ([], running)
-    assert of(member.feed(CommandFinished(running, FAILED)), End)
+    assert of(member.feed(CommandFinished(running, FAILED)), EndRun)
 
 
 def test_pre_start_that_comes_while_a_start_waits() -> None:
@@ -540,7 +540,7 @@ def test_pre_start_that_goes_while_it_runs() -> None:
 
 
 def test_post_stop_that_comes_is_owed_to_what_runs() -> None:
-    """A controllee that runs already is followed by it."""
+    """A scheduler that runs already is followed by it."""
     member = started()
     ack(member, B)
     reload(member, errands=(CommandKind.POST_STOP,))
@@ -556,7 +556,7 @@ def test_post_stop_that_comes_is_owed_to_what_runs() -> None:
 
 
 def test_post_stop_that_was_removed_does_not_run() -> None:
-    """It was due when the controllee started."""
+    """It was due when the scheduler started."""
     member = started()
     ack(member, B)
     reload(member, errands=(CommandKind.POST_STOP,))

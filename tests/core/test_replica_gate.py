@@ -1,10 +1,10 @@
-"""The gate before a controllee whose state is replicated; its stories are tests/traces/state_*."""
+"""The gate before a scheduler whose state is replicated; its stories are tests/traces/state_*."""
 
 from typing import Any
 
 import pytest
 
-from hadelect.core.effects import Answer, Cancel, Effect, Run, Start, Stop
+from hadelect.core.effects import Answer, Cancel, Effect, EndLeadership, Run, Start
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -12,7 +12,7 @@ from hadelect.core.events import (
     Handover,
     Persisted,
     ReplicaChanged,
-    ReplicationSaid,
+    ReplicationLogged,
     Restart,
     Shutdown,
     Tick,
@@ -26,12 +26,12 @@ from hadelect.core.replica_gate import (
     age,
     handover_refusal,
     lacks_daemon,
+    leader_update,
     led_before,
     newest_heard,
-    told_of,
     too_old,
 )
-from hadelect.core.replication.events import UNKNOWN_MS, Told
+from hadelect.core.replication.events import UNKNOWN_MS, LeaderUpdate
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -96,9 +96,9 @@ def test_the_replication_daemon_hears_who_led_last() -> None:
     """Of any peer that knows of a later leadership than we do; nonsense is not passed on."""
     member = standby()
     member.hear(C, Report(standing(led=Term(130))))
-    assert told_of(RULES, member.state).term == 130
+    assert leader_update(RULES, member.state).term == 130
     member.hear(C, Report(standing(led=Term(2**40))))
-    assert told_of(RULES, member.state).term == 65
+    assert leader_update(RULES, member.state).term == 65
 
 
 def elected(
@@ -130,7 +130,7 @@ def elected(
 
 
 def running(own: Replica, **kinds: Any) -> Member:
-    """A leader whose controllee runs on its state."""
+    """A leader whose scheduler runs on its state."""
     member, _ = elected(own, **kinds)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     return member
@@ -143,8 +143,8 @@ def test_a_leader_writes_above_all_that_was_written_before() -> None:
     member = running(Replica(ready=True))
     for known, under in ((64, 64), (65, 128), (128, 128), (129, 192), (2**40, 64)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
-        told = Told(A, Term(under), leads=True, started=True, since=member.state.since)
-        assert told_of(RULES, member.state) == told
+        told = LeaderUpdate(A, Term(under), leads=True, started=True, since=member.state.since)
+        assert leader_update(RULES, member.state) == told
         assert member.state.term == 64
 
 
@@ -154,7 +154,7 @@ def test_the_last_possible_term_is_not_exceeded() -> None:
     member = running(Replica(ready=True), rules=rules)
     last = version(MAX_TERM, 1)
     member.feed(ReplicaChanged(Replica(last, last)))
-    assert told_of(rules, member.state).term == 2
+    assert leader_update(rules, member.state).term == 2
 
 
 def test_mode_none_a_leader_writes_under_its_term() -> None:
@@ -162,7 +162,7 @@ def test_mode_none_a_leader_writes_under_its_term() -> None:
     rules = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
     member = running(Replica(ready=True), rules=rules)
     member.feed(ReplicaChanged(copy_of(5, known=version(65, 1))))
-    assert told_of(rules, member.state).term == 64
+    assert leader_update(rules, member.state).term == 64
 
 
 def test_a_copy_grows_old_between_two_words_of_it() -> None:
@@ -270,7 +270,7 @@ def test_a_witness_has_no_state() -> None:
 def test_state_that_is_current_costs_no_question(
     said: Replica | None, voted: Replica | None
 ) -> None:
-    """Ready, and no voter holds or knows anything newer: the controllee starts in that step."""
+    """Ready, and no voter holds or knows anything newer: the scheduler starts in that step."""
     _, effects = elected(copy_of(5), said, voted)
     assert of(effects, Start)
     assert not of(effects, Run)
@@ -320,12 +320,12 @@ def test_who_reaches_too_few_has_not_seen_the_end_of_a_leader() -> None:
         member = Member(rules)
         member.feed(ReplicaChanged(copy_of(5)))
         member.follow(B, 65)
-        assert told_of(rules, member.state).leader == B
+        assert leader_update(rules, member.state).leader == B
         member.now = Millis(member.now + 10_000)
         member.feed(Tick(member.now))
-        assert told_of(rules, member.state).leader == leader
+        assert leader_update(rules, member.state).leader == leader
         member.hear(C, Report(standing()))
-        assert told_of(rules, member.state).leader is None
+        assert leader_update(rules, member.state).leader is None
 
 
 def test_a_vote_of_a_stranger_to_replication_tells_nothing() -> None:
@@ -418,7 +418,7 @@ def test_the_leadership_goes_to_who_can_start_with_the_state() -> None:
     """Once per cooldown; the member is unfit until then."""
     member, _ = elected(copy_of(5), copy_of(6))
     effects = ended(member, FAILED, "disk full")
-    assert of(effects, Stop)
+    assert of(effects, EndLeadership)
     assert member.state.leaving is not None
     assert member.state.leaving.successor == B
     assert member.state.fitness.until == member.now + member.rules.unfit_cooldown_ms
@@ -472,7 +472,7 @@ def test_with_the_newest_state_it_is_fit_again() -> None:
 
 
 def test_another_cooldown_goes_on() -> None:
-    """The state is there, but its controllee ended too often, too."""
+    """The state is there, but its scheduler ended too often, too."""
     member = away()
     until = Millis(member.now + 60_000)
     fitness = replace(member.state.fitness, controllee="ended 3 times", until=until)
@@ -541,10 +541,10 @@ def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> 
 
 
 def backing_off() -> Member:
-    """Its controllee has crashed twice. The first restart came at once."""
+    """Its scheduler has crashed twice. The first restart came at once."""
     member = running(copy_of(5))
     member.feed(exits(member))
-    assert not told_of(member.rules, member.state).stopped
+    assert not leader_update(member.rules, member.state).stopped
     assert of(member.wait(1), Start)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     member.feed(exits(member))
@@ -554,18 +554,33 @@ def backing_off() -> Member:
 def test_a_start_after_a_backoff_asks_the_daemon() -> None:
     """Seed 419594: a backup was copied over the files of a scheduler that would not start."""
     member = backing_off()
-    assert told_of(member.rules, member.state).stopped
+    assert leader_update(member.rules, member.state).stopped
     effects = member.wait(member.state.restart_at - member.state.now)
     assert asked(effects).errand is PREPARE
     assert not of(effects, Start)
     assert of(ended(member, DONE), Start)
-    assert not told_of(member.rules, member.state).stopped
+    assert not leader_update(member.rules, member.state).stopped
 
 
 def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
     member = backing_off()
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
     assert of(member.wait(member.state.restart_at - member.state.now), Start)
+
+
+def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
+    """Seed 406181: it would have started on its own files, and replaced the newer ones."""
+    member, _ = elected(copy_of(5))
+    member.hear(C, Report(standing(fit=False)))
+    member.hear(B, Report(standing(fit=False)))
+    member.feed(replace(exits(member), exec_failed=True))
+    assert member.state.restart_at is not None
+    member.hear(B, Report(standing(replica=copy_of(9))))
+    member.state = replace(member.state, restart_at=member.state.now)
+    effects = member.wait(1)
+    assert of(effects, EndLeadership)
+    assert not of((*effects, *member.feed(dead(member))), Run)
+    assert member.state.role is Role.PASSIVE
 
 
 def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
@@ -629,7 +644,7 @@ def comparing(*hooks: CommandKind) -> tuple[Member, Run]:
     own = copy_of(5)
     member = running(own, said=own, rules=replace(RULES, errands=hooks))
     effects = member.feed(Handover(1, B, "an upgrade"))
-    assert not of(effects, Stop)
+    assert not of(effects, EndLeadership)
     assert asked(effects).errand is CommandKind.COMPARE_STATE
     return member, asked(effects)
 
@@ -637,7 +652,7 @@ def comparing(*hooks: CommandKind) -> tuple[Member, Run]:
 @pytest.mark.parametrize("outcome", [DONE, FAILED, UNKNOWN])
 def test_the_files_are_compared_while_the_scheduler_still_serves(outcome: Outcome) -> None:
     member, run = comparing()
-    assert of(member.feed(CommandFinished(run.id, outcome)), Stop)
+    assert of(member.feed(CommandFinished(run.id, outcome)), EndLeadership)
 
 
 def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
@@ -645,14 +660,14 @@ def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
     member, run = comparing(CommandKind.PRE_STOP)
     effects = member.feed(CommandFinished(run.id, DONE))
     assert asked(effects).errand is CommandKind.PRE_STOP
-    assert not of(effects, Stop)
+    assert not of(effects, EndLeadership)
 
 
 def test_lost_authority_does_not_wait_for_the_comparison() -> None:
     member, run = comparing()
     effects = member.wait(4000)
     assert Cancel(run.id) in effects
-    assert [stop.kill for stop in of(effects, Stop)] == [True]
+    assert [stop.kill for stop in of(effects, EndLeadership)] == [True]
     assert member.state.hooks.running is None
 
 
@@ -905,7 +920,7 @@ def test_without_a_word_of_its_daemon_a_member_is_unfit() -> None:
     leader = running(copy_of(5))
     effects = leader.feed(ReplicaChanged(copy_of(5, problem="it does not answer")))
     assert "it does not answer" in reasons(effects)
-    assert not of(effects, Stop)
+    assert not of(effects, EndLeadership)
     assert unfit_because(leader.rules, leader.state) == ""
 
 
@@ -926,7 +941,7 @@ def test_trouble_with_the_state_is_told_at_once_and_once() -> None:
 def test_what_the_daemon_did_is_passed_on_to_people() -> None:
     """With or without a warning."""
     member = standby(copy_of(5))
-    assert reasons(member.feed(ReplicationSaid("a line is aside", warning=True))) == (
+    assert reasons(member.feed(ReplicationLogged("a line is aside", warning=True))) == (
         "a line is aside"
     )
 
@@ -944,20 +959,20 @@ def test_a_vote_names_the_state_of_the_voter() -> None:
 @pytest.mark.parametrize("paused", [False, True])
 def test_the_daemon_hears_of_an_ended_controllee_only_in_a_pause(*, paused: bool) -> None:
     """An ordinary restart must not wait for a version of the last writes."""
-    hold = Hold(A, untouched=paused, because="work", since=0, until=0)
+    hold = Hold(A, is_pause=paused, because="work", since=0, until=0)
     rules = replace(RULES, hold=hold)
     member = running(copy_of(5))
-    assert not told_of(rules, member.state).stopped
+    assert not leader_update(rules, member.state).stopped
     ended = replace(member.state.controllee, state=ControlleeState.STOPPED)
-    assert told_of(rules, replace(member.state, controllee=ended)).stopped == paused
+    assert leader_update(rules, replace(member.state, controllee=ended)).stopped == paused
 
 
 def test_the_daemon_hears_that_no_controllee_runs_while_the_last_copy_is_made() -> None:
     member = leaving()
-    assert not told_of(RULES, member.state).stopped
+    assert not leader_update(RULES, member.state).stopped
     effects = member.feed(dead(member))
     assert asked(effects).errand is FLUSH
-    told = told_of(RULES, member.state)
+    told = leader_update(RULES, member.state)
     assert (told.leads, told.started, told.stopped) == (True, True, True)
 
 

@@ -130,7 +130,9 @@ def test_the_own_state_is_believed_and_what_others_should_have_can_be_too_much(
 def test_who_lost_its_record_learns_nothing_from_nonsense() -> None:
     """Its own last term may be hidden by it."""
     member = Member(rules_of(A), found=None)
-    learned = [Report(standing(blank=False, known_term=Term(known))) for known in (128, 2**52)]
+    learned = [
+        Report(standing(never_saw_leader=False, known_term=Term(known))) for known in (128, 2**52)
+    ]
     member.hear(B, learned[0])
     member.hear(C, learned[1])
     assert not has_learned(member.rules, member.state, member.now)

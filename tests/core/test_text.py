@@ -7,6 +7,7 @@ from hadelect.core.effects import (
     ChangeTerm,
     Effect,
     Emit,
+    EndLeadership,
     Extend,
     Persist,
     Quit,
@@ -14,7 +15,6 @@ from hadelect.core.effects import (
     Send,
     SendDatagram,
     Start,
-    Stop,
     carry_out,
 )
 from hadelect.core.events import (
@@ -35,7 +35,7 @@ from hadelect.core.events import (
     ReadinessChanged,
     Received,
     Reloaded,
-    ReplicationSaid,
+    ReplicationLogged,
     Restart,
     Retry,
     Shutdown,
@@ -43,6 +43,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import (
     AliveAck,
     AskHandover,
@@ -82,7 +83,7 @@ from hadelect.core.vocabulary import (
 from tests.core.member import A, B, C, D, proof_of, rules_of, say_alive, standing
 
 T64 = Term(64)
-PAUSE = Hold(A, untouched=True, because="why", since=1)
+PAUSE = Hold(A, is_pause=True, because="why", since=1)
 CONFIG = PoolConfig(T64, 3, PoolSettings((A, B), (), (0, 1), Millis(3000)))
 EVENTS: list[tuple[Event, str]] = [
     (Tick(Millis(7)), "time: its tick of 7 ms"),
@@ -90,14 +91,14 @@ EVENTS: list[tuple[Event, str]] = [
     (PeerRefused(A, "HAD_POOL differs"), "refuses cm1:51450: HAD_POOL differs"),
     (DeathNotice(proof_of(A, 64)), "death notice of cm1:51450, term 64"),
     (SupervisorReady("x"), "its supervisor is ready"),
-    (OrphanStillRunning("pid 9"), "an earlier life is left: pid 9"),
-    (ControlleeChanged(T64, ControlleeState.RUNNING), "its controllee of term 64 is running"),
+    (OrphanStillRunning("pid 9"), "a process is left from the last run: pid 9"),
+    (ControlleeChanged(T64, ControlleeState.RUNNING), "its scheduler of term 64 is running"),
     (
         ControlleeChanged(T64, ControlleeState.STOPPED, because="exit 1"),
-        "its controllee of term 64 is stopped: exit 1",
+        "its scheduler of term 64 is stopped: exit 1",
     ),
-    (CommandFinished(2, Outcome.FAILED, "exit 1"), "errand 2 is failed: exit 1"),
-    (ReplicationSaid("all is kept"), "its replication daemon says: all is kept"),
+    (CommandFinished(2, Outcome.FAILED, "exit 1"), "command 2 is failed: exit 1"),
+    (ReplicationLogged("all is kept"), "its replication daemon says: all is kept"),
     (Persisted(3), "record 3 is on disk"),
     (PersistFailed(3, "full"), "record 3 was not written: full"),
     (Handover(1, None, "why"), "command: handover: why"),
@@ -105,8 +106,8 @@ EVENTS: list[tuple[Event, str]] = [
     (Drain(1, drained=False, because="why"), "command: undrain: why"),
     (Shutdown("SIGTERM"), "command: shutdown: SIGTERM"),
     (Reloaded(rules_of(), "a new lease"), "its configuration was read again: a new lease"),
-    (ForeignControllee("pid 9"), "a controllee that hadelect did not start: pid 9"),
-    (ForeignControllee(""), "a controllee that hadelect did not start: none any more"),
+    (ForeignControllee("pid 9"), "a scheduler that hadelect did not start: pid 9"),
+    (ForeignControllee(""), "a scheduler that hadelect did not start: none any more"),
     (Restart(1, "why"), "command: restart: why"),
     (
         ChangePool(1, (A, B), (C,), "why", (T64, 1)),
@@ -115,8 +116,8 @@ EVENTS: list[tuple[Event, str]] = [
     (ForcePool(1, (B, C), "why"), f"command: gone for good: {B} {C}: why"),
     (HoldPool(1, PAUSE, "why"), f"command: paused: {A} keeps the scheduler: why"),
     (HoldPool(1, None, "why"), "command: resume: why"),
-    (ReadinessChanged("no ads"), "whether its controllee would be of use here: no ads"),
-    (ReadinessChanged(""), "whether its controllee would be of use here: yes"),
+    (ReadinessChanged("no ads"), "whether its scheduler would be of use here: no ads"),
+    (ReadinessChanged(""), "whether its scheduler would be of use here: yes"),
 ]
 NOW = Millis(5)
 IDENTITY = rules_of().identity
@@ -148,14 +149,14 @@ EFFECTS: list[tuple[Effect, str]] = [
     (Send(B, Withdraw(T64)), f"tells {B}: withdraws from term 64"),
     (SendDatagram(B, Probe(T64, NOW)), f"asks {B} by datagram: are you there?"),
     (Persist(Record(term=T64)), "writes term 64, promise to nobody"),
-    (Start(T64, NOW), "starts the controllee, term 64"),
+    (Start(T64, NOW), "starts the scheduler, term 64"),
     (Extend(T64, NOW), "extends term 64 to 5"),
-    (Stop(T64, kill=True, because="why"), "kills the controllee, term 64: why"),
-    (Stop(T64, kill=False, because="why"), "stops the controllee, term 64: why"),
-    (ChangeTerm(T64, Term(128)), "its controllee of term 64 goes on as term 128"),
-    (Emit(Role.LEADER, T64, "why"), "LEADER, term 64: why"),
+    (EndLeadership(T64, kill=True, because="why"), "kills the scheduler, term 64: why"),
+    (EndLeadership(T64, kill=False, because="why"), "stops the scheduler, term 64: why"),
+    (ChangeTerm(T64, Term(128)), "its scheduler of term 64 goes on as term 128"),
+    (Emit(Role.LEADER, T64, logged(Kind.RESIGNED, because="why")), "LEADER, term 64: why"),
     (
-        Emit(Role.LEADER, T64, "why", Cause.SILENCE, Role.ELECTION),
+        Emit(Role.LEADER, T64, logged(Kind.RESIGNED, because="why"), Cause.SILENCE, Role.ELECTION),
         "LEADER (was ELECTION), term 64: why",
     ),
     (Answer(1, ok=True, text="done"), "answers yes: done"),

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hadelect.core.versions import (
     ENDS_KEPT,
     BreakCause,
-    Line,
+    Lineage,
     Version,
     as_break,
     break_after,
@@ -30,10 +30,10 @@ def v(term: int, sequence: int, digest: str = "") -> Version:
 
 
 def lived(
-    steps: list[int], start: Line | None = None, mark: str = "", store: int = 1
-) -> list[Line]:
+    steps: list[int], start: Lineage | None = None, mark: str = "", store: int = 1
+) -> list[Lineage]:
     """Every line that such a history passes through."""
-    lines: list[Line] = []
+    lines: list[Lineage] = []
     line, term = start, start.version.term if start else 1
     for number, step in enumerate(steps):
         term += step
@@ -87,17 +87,17 @@ def test_a_line_remembers_the_last_64_terms() -> None:
 
 def test_a_tail_that_was_never_replicated_is_not_contained() -> None:
     """The old leader had written more than the new one went on from."""
-    new = continued(Line(v(7, 40)), Term(9), "x", 1)
-    assert contains(new, Line(v(7, 40)))
-    assert contains(new, Line(v(7, 39)))
-    assert not contains(new, Line(v(7, 41)))
+    new = continued(Lineage(v(7, 40)), Term(9), "x", 1)
+    assert contains(new, Lineage(v(7, 40)))
+    assert contains(new, Lineage(v(7, 39)))
+    assert not contains(new, Lineage(v(7, 41)))
 
 
 def test_at_one_place_only_the_same_digest_is_the_same() -> None:
     """Two contents of one place are a conflict, and none is contained in the other."""
-    line = Line(v(7, 2, "aa"))
-    assert contains(line, Line(v(7, 2, "aa")))
-    assert not contains(line, Line(v(7, 2, "bb")))
+    line = Lineage(v(7, 2, "aa"))
+    assert contains(line, Lineage(v(7, 2, "aa")))
+    assert not contains(line, Lineage(v(7, 2, "bb")))
     assert conflicting(line.version, v(7, 2, "bb"))
     assert not conflicting(line.version, v(7, 2, "aa"))
     assert not conflicting(line.version, v(7, 3, "bb"))
@@ -124,16 +124,16 @@ def test_a_store_that_goes_on_after_another() -> None:
 
 def test_a_line_of_an_earlier_release() -> None:
     """It names no store, and counts as any one's."""
-    old = Line(v(7, 2))
+    old = Lineage(v(7, 2))
     assert contains(continued(old, Term(7), "x", 5), old)
-    assert contains(Line(v(7, 3)), Line(v(7, 2), store=5))
+    assert contains(Lineage(v(7, 3)), Lineage(v(7, 2), store=5))
 
 
 def test_nothing_is_contained_in_everything() -> None:
     """A member without any state may take whatever there is; nothing contains something."""
     assert contains(None, None)
-    assert contains(Line(v(1, 1)), None)
-    assert not contains(None, Line(v(1, 1)))
+    assert contains(Lineage(v(1, 1)), None)
+    assert not contains(None, Lineage(v(1, 1)))
 
 
 def test_no_leader_goes_back() -> None:
@@ -141,7 +141,7 @@ def test_no_leader_goes_back() -> None:
     with pytest.raises(
         ValueError, match=r"version 7\.2 cannot be continued under the lower term 6"
     ):
-        continued(Line(v(7, 2)), Term(6), "x", 1)
+        continued(Lineage(v(7, 2)), Term(6), "x", 1)
 
 
 @pytest.mark.parametrize(

@@ -212,7 +212,7 @@ def test_a_mute_member_grants_nothing() -> None:
     """Without a record it owes silence to somebody it has forgotten, for a lease."""
     voter = Member(rules_of(C), found=None)
     for peer in (A, B):
-        voter.hear(peer, Report(standing(blank=False)))
+        voter.hear(peer, Report(standing(never_saw_leader=False)))
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
     voter.now = Millis(3030)
     assert sent(voter.hear(A, claim(A, 64)), Vote)
@@ -223,9 +223,9 @@ def test_a_forgetful_member_votes_after_it_has_learned_the_terms() -> None:
     voter = Member(rules_of(C), found=None, now=Millis(0))
     voter.now = LONGEST_SILENCE
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(blank=False)))
+    voter.hear(A, Report(standing(never_saw_leader=False)))
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(blank=True)))
+    voter.hear(A, Report(standing(never_saw_leader=True)))
     assert sent(voter.hear(A, claim(A, 64)), Vote)
 
 
@@ -234,12 +234,12 @@ def test_without_memory_silence_is_as_long_as_any_lease_may_be() -> None:
     they may count on a promise, the longest of these is enough.
     """
     voter = Member(rules_of(C), found=None)
-    voter.hear(A, Report(standing(longest_lease_ms=Millis(9000), blank=False)))
-    assert voter.state.mute_until == LONGEST_SILENCE
-    voter.hear(B, Report(standing(longest_lease_ms=Millis(5000), blank=False)))
-    assert voter.state.mute_until == 9090
+    voter.hear(A, Report(standing(longest_lease_ms=Millis(9000), never_saw_leader=False)))
+    assert voter.state.embargo_until == LONGEST_SILENCE
+    voter.hear(B, Report(standing(longest_lease_ms=Millis(5000), never_saw_leader=False)))
+    assert voter.state.embargo_until == 9090
     remembers = Member(rules_of(C))
-    assert remembers.state.mute_until < 0
+    assert remembers.state.embargo_until < 0
 
 
 def test_a_record_of_another_boot_may_be_a_backup() -> None:
@@ -250,7 +250,7 @@ def test_a_record_of_another_boot_may_be_a_backup() -> None:
     voter.now = LONGEST_SILENCE
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.OLD_TERM]
     (vote,) = of(voter.hear(A, claim(A, 128)), Persist)
-    assert not vote.record.forgetful
+    assert not vote.record.started_without_record
 
 
 @pytest.mark.parametrize("asks", [True, False], ids=["votes again", "acks again"])
@@ -267,13 +267,13 @@ def test_a_backup_is_one_until_something_new_is_promised(asks: bool) -> None:
     voter = Member(rules_of(C), found=record, current=False)
     voter.now = LONGEST_SILENCE
     told = voter.hear(A, claim(A, 64) if asks else say_alive(A, 64))
-    assert not of(told, Persist)[-1].record.forgetful
+    assert not of(told, Persist)[-1].record.started_without_record
 
 
 def test_mode_none_trusts_a_record_of_another_boot() -> None:
     """There a vote is asked of all that are reached, and whoever leads refuses by itself."""
     voter = Member(rules_of(C, Arbitration.NONE), found=Record(), current=False)
-    assert voter.state.mute_until < 0
+    assert voter.state.embargo_until < 0
 
 
 def test_an_alive_that_a_later_claim_has_overtaken_lowers_no_promise() -> None:
@@ -301,7 +301,7 @@ def test_a_forgetful_member_in_mode_none_learns_from_those_it_reaches() -> None:
     voter = Member(rules_of(C, Arbitration.NONE), found=None)
     voter.now = Millis(4000)
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(blank=False)))
+    voter.hear(A, Report(standing(never_saw_leader=False)))
     assert sent(voter.hear(A, claim(A, 64)), Vote)
 
 
@@ -316,7 +316,7 @@ def test_a_forgetful_member_in_mode_none_learns_from_those_it_reaches() -> None:
         (Record(promised_term=Term(64), promised_to=A), 3030),
         (Record(promised_term=Term(65), promised_to=C), 0),
         (Record(), 0),
-        (Record(clean=True, mute_until=Millis(700)), 700),
+        (Record(clean=True, embargo_until=Millis(700)), 700),
     ],
 )
 def test_a_restart_honours_what_the_earlier_life_promised(found: Record, until: int) -> None:
@@ -478,15 +478,17 @@ def test_goodbye_and_leader_are_heard() -> None:
 def test_a_forgetful_member_that_restarts_is_still_forgetful(clean: bool) -> None:
     """A crash loop on an empty disk is not a memory: the record says that nothing is known."""
     (persist,) = of(Member(rules_of(C), found=None).boot_effects, Persist)
-    again = Member(rules_of(C), found=replace(persist.record, clean=clean, mute_until=Millis(900)))
+    again = Member(
+        rules_of(C), found=replace(persist.record, clean=clean, embargo_until=Millis(900))
+    )
     for peer in (A, B):
-        again.hear(peer, Report(standing(blank=False)))
+        again.hear(peer, Report(standing(never_saw_leader=False)))
     again.now = Millis(899)
     assert refusals(again.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
-    assert again.state.mute_until == (900 if clean else 3030)
-    again.now = again.state.mute_until
+    assert again.state.embargo_until == (900 if clean else 3030)
+    again.now = again.state.embargo_until
     (vote,) = of(again.hear(A, claim(A, 64)), Persist)
-    assert not vote.record.forgetful
+    assert not vote.record.started_without_record
 
 
 def test_a_leader_votes_for_nobody() -> None:

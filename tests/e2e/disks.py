@@ -3,7 +3,7 @@
 A small ext4 on a loop device. Hung is real: it is frozen (FIFREEZE), and whoever writes to it waits
 in the kernel, in state D, where not even SIGKILL reaches it, until `repair`.
 
-Law: whatever happens to the run, a frozen disk is thawed and unmounted: `close`, atexit, and the
+Whatever happens to the run, a frozen disk is thawed and unmounted: `close`, atexit, and the
 next run's `sweep` (as in lan.py: names carry the owner's pid and start time).
 """
 

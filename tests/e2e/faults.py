@@ -1,8 +1,8 @@
 """What a row of the fault matrix says, and how a test names the row that it proves.
 
-Law: a row says nothing that its test does not assert. `how_long` is asserted to the letter where
+A row says nothing that its test does not assert. `how_long` is asserted to the letter where
 no lease is waited for (`never_none_for`: killed parts, planned moves); every other wait for the
-next controllee is bounded by the lease (`Pool.takeover`), and patience for a busy machine.
+next scheduler is bounded by the lease (`Pool.takeover`), and patience for a busy machine.
 """
 
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ MARK = "fault"
 
 
 class HowLong(Enum):
-    """Until one controllee runs again: in words, in leases, and seconds besides."""
+    """Until one scheduler runs again: in words, in leases, and seconds besides."""
 
     NOTHING = "nothing stops", 0.0, 0.0
     AT_ONCE = "at once: milliseconds, less than a lease", 1.0, 0.0

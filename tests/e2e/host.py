@@ -1,6 +1,6 @@
 """One host of the lab: a namespace, a directory and at most one HAD, known by its processes.
 
-Law: what a story kills, stops or asks is found in /proc at that moment; nothing is remembered.
+What a story kills, stops or asks is found in /proc at that moment; nothing is remembered.
 """
 
 import http.client

@@ -1,8 +1,8 @@
 """What the journal of the schedulers must say, as sentences that fail with the story they judge.
 
-Law 1: the journal is the only witness; no member is asked.
-Law 2: a run's `pid` is not a pid but the instant at which this life of a scheduler began (see
-       scheduler.py): two runs are the same life exactly if it is equal.
+1. The journal is the only witness; no member is asked.
+2. A run's `pid` is not a pid but the instant at which this life of a scheduler began (see
+   scheduler.py): two runs are the same life exactly if it is equal.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Bytes that nobody should send: noise, damaged messages, HTTP/2 that is abused.
 
-Law: all of it is drawn from the dice that it is given: the same seed, the same junk.
+All of it is drawn from the dice that it is given: the same seed, the same junk.
 """
 
 import json

@@ -1,7 +1,7 @@
 """The lab: hosts on a network, one pool configuration, one journal, and conditions to wait for.
 
-Law 1: a story waits for conditions with a deadline; it sleeps only where a time is the story.
-Law 2: deadlines are generous (machines are noisy), "never two" is absolute.
+1. A story waits for conditions with a deadline; it sleeps only where a time is the story.
+2. Deadlines are generous (machines are noisy), "never two" is absolute.
 """
 
 import os

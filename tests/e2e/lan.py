@@ -1,9 +1,9 @@
 """A small network that exists for one test: hosts in network namespaces of their own, one bridge.
 
-Law 1: nothing leaves the namespaces; veth pairs are born inside them, addresses are 10.77.0.N.
-Law 2: a cut is silent: carrier stays up, no reset, no ICMP, only frames that never arrive.
-Law 3: whatever happens to the run, its namespaces go: `close`, atexit, and the next run's `sweep`
-       (names carry the owner's pid and start time, so nobody removes what is still in use).
+1. Nothing leaves the namespaces; veth pairs are born inside them, addresses are 10.77.0.N.
+2. A cut is silent: carrier stays up, no reset, no ICMP, only frames that never arrive.
+3. Whatever happens to the run, its namespaces go: `close`, atexit, and the next run's `sweep`
+   (names carry the owner's pid and start time, so nobody removes what is still in use).
 """
 
 import atexit

@@ -2,11 +2,11 @@
 
     log_scheduler.py JOURNAL LOG RECEIPTS
 
-Law 1: the numbers go on after the last one in LOG, whoever wrote it; a torn last line is cut off
-       first, as HTCondor drops the transaction that a crash cut short.
-Law 2: RECEIPTS, which is never replicated, says `ns number` of each line once it is in LOG. So a
-       number that stands there twice was lost with a copy of LOG and given again.
-Law 3: JOURNAL as scheduler.py keeps it, for the same judge.
+1. The numbers go on after the last one in LOG, whoever wrote it; a torn last line is cut off
+   first, as HTCondor drops the transaction that a crash cut short.
+2. RECEIPTS, which is never replicated, says `ns number` of each line once it is in LOG. So a
+   number that stands there twice was lost with a copy of LOG and given again.
+3. JOURNAL as scheduler.py keeps it, for the same judge.
 """
 
 import os

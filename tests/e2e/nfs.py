@@ -1,7 +1,7 @@
 """An NFS server on one host of the lab, and the hosts that mount what it exports.
 
-Law: server and clients are processes of their hosts, in user space: a cut takes them apart, and a
-     host that loses power loses its client, too.
+Server and clients are processes of their hosts, in user space: a cut takes them apart, and a
+host that loses power loses its client, too.
 """
 
 import ctypes.util

@@ -1,7 +1,7 @@
 """Replication daemons beside the members of a lab, and a scheduler that keeps its jobs in files.
 
-Law 1: the ledger is the only witness of what a scheduler took, and of what it found when it began.
-Law 2: nobody writes to a state file but schedulers, and stories that say so.
+1. The ledger is the only witness of what a scheduler took, and of what it found when it began.
+2. Nobody writes to a state file but schedulers, and stories that say so.
 """
 
 import contextlib

@@ -2,7 +2,7 @@
 
     scheduler.py JOURNAL MANNER
 
-Law: a line says what hadelect.demo.journal reads, `ns term pid member`, ns of CLOCK_MONOTONIC at
+A line says what hadelect.demo.journal reads, `ns term pid member`, ns of CLOCK_MONOTONIC at
 the moment of writing, one O_APPEND write each. In place of the pid, which repeats in every PID
 namespace, stands a number that no other life of a scheduler has: the instant at which it began.
 """

@@ -1,8 +1,8 @@
 """A Slurm pool of machines: three head nodes under hadelect, one compute node, all with munge.
 
-Law: what runs is what deploy/slurm holds, byte by byte: hadelect.conf, slurm.conf, the hook. What
-     the lab must say besides (its address, where the files are) stands in config.d, as an
-     administrator would override it.
+What runs is what deploy/slurm holds, byte by byte: hadelect.conf, slurm.conf, the hook. What
+the lab must say besides (its address, where the files are) stands in config.d, as an
+administrator would override it.
 
 A machine is a network namespace, and for each of its commands a mount and a UTS namespace with the
 machine's own /etc/slurm, /etc/hosts, /run, /var/lib and /var/log and its name.

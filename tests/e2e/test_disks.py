@@ -87,7 +87,7 @@ def test_a_standbys_state_directory_fails(build: Build, mode: str, failure: Fail
     ids=lambda failure: failure.value,
 )
 def test_a_controllee_ends_on_a_failed_disk(build: Build, mode: str, failure: Failure) -> None:
-    """The leader's controllee ends while its state directory is full: it is started again in its
+    """The leader's scheduler ends while its state directory is full: it is started again in its
     place. While it is read-only: another member leads at once, and the reason is said.
     """
     lab = build(Pool(mode))

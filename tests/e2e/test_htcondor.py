@@ -1,7 +1,7 @@
 """A living HTCondor pool moves to hadelect and back, as docs/admin/htcondor.md has it.
 
-Law: what runs is what deploy/htcondor holds, byte by byte. HTCondor's daemons and tools are
-     stand-ins; what only the real ones can show stands in the manual.
+What runs is what deploy/htcondor holds, byte by byte. HTCondor's daemons and tools are
+stand-ins; what only the real ones can show stands in the manual.
 """
 
 import shutil

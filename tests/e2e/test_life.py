@@ -1,4 +1,4 @@
-"""The controllee's whole life: one that hangs, one that cannot live here, hooks, the fence."""
+"""The scheduler's whole life: one that hangs, one that cannot live here, hooks, the fence."""
 
 import signal
 import sys

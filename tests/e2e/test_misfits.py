@@ -53,7 +53,7 @@ def misfit_by(setting: str, mode: str) -> dict[str, object]:
 @proves("other_arbitration_or_controllee")
 @MISFITS
 def test_a_misfit_is_refused_with_the_reason(build: Build, mode: str, setting: str) -> None:
-    """A member with another arbitration or controllee takes no part; status says why."""
+    """A member with another arbitration or scheduler takes no part; status says why."""
     lab = build(Pool(mode))
     lab.start()
     leader = lab.calm(lease=5)

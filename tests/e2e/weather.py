@@ -1,6 +1,6 @@
 """A network in bad weather: hosts as in lan.py, joined by a relay (relay.py) in place of a bridge.
 
-Law: the relay starts and ends with the network. There are no cables here: nothing to cut or mend.
+The relay starts and ends with the network. There are no cables here: nothing to cut or mend.
 """
 
 import contextlib

@@ -36,10 +36,10 @@ NEWER = Record(
     promised_life="beef",
     promised_hash="cd" * 32,
     longest_lease_ms=14000,
-    forgetful=True,
+    started_without_record=True,
     clean=True,
     promised_until=123456,
-    mute_until=234567,
+    embargo_until=234567,
 )
 EXTERNAL = {
     "start": ["systemctl", "start", "slurmctld"],

@@ -18,7 +18,7 @@ from hadelect.core import messages as say
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, Phase, Provenance
-from hadelect.core.versions import BreakCause, End, Line, Replica, Version
+from hadelect.core.versions import BreakCause, Lineage, Replica, TermEnd, Version
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,
@@ -45,7 +45,7 @@ from tests.replication.machines import Member
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 VERSION = Version(Term(64), 7, "ab" * 32)
-LINE = Line(VERSION, (End(Term(1), 3, 9), End(Term(2), 5, 8)), 7)
+LINE = Lineage(VERSION, (TermEnd(Term(1), 3, 9), TermEnd(Term(2), 5, 8)), 7)
 SECRET = "5e" * 32
 
 
@@ -56,8 +56,8 @@ def standing() -> say.PeerState:
         leader=A,
         leader_heard_ms=Millis(12),
         known_term=Term(65),
-        blank=False,
-        mute=True,
+        never_saw_leader=False,
+        vote_embargoed=True,
         fit=False,
         unfit_because="its disk hangs",
         drained=True,
@@ -166,9 +166,9 @@ def replication() -> dict[str, str]:
 
 def note() -> dict[str, object]:
     """With every part of the lag record."""
-    match = Match(B, Term(1), Millis(-1500), End(Term(64), 6, 9), Millis(-2000))
+    match = Match(B, Term(1), Millis(-1500), TermEnd(Term(64), 6, 9), Millis(-2000))
     lag = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(match,))
-    return put_note(Note(VERSION, Millis(500), Term(65), lag, End(Term(64), 7, 9)))
+    return put_note(Note(VERSION, Millis(500), Term(65), lag, TermEnd(Term(64), 7, 9)))
 
 
 def catalog(into: Path, scratch: Path) -> None:

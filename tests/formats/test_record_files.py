@@ -34,10 +34,10 @@ NEWEST = Record(
     promised_life="beef",
     promised_hash="cd" * 32,
     longest_lease_ms=Millis(14000),
-    forgetful=True,
+    started_without_record=True,
     clean=True,
     promised_until=Millis(123456),
-    mute_until=Millis(234567),
+    embargo_until=Millis(234567),
 )
 OLD = PoolSettings(VOTERS.members[:1], (Name("gone:51450"),), (0, 5), Millis(3000))
 HOLD = Hold(Name("cm1:51450"), True, "a new slurm.conf (alice)", 1_800_000_000, 1_800_007_200)

@@ -15,7 +15,7 @@ import pytest
 
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import Break, BreakCause, End
+from hadelect.core.versions import Break, BreakCause, TermEnd
 from hadelect.core.vocabulary import Term
 from hadelect.replication.catalog import FORMAT, Catalog
 from hadelect.replication.disk import StoreError
@@ -187,9 +187,9 @@ def test_a_sample_of_the_note_with_the_lag_is_read(tmp_path: Path) -> None:
     with closing(NoteFile(tmp_path, no_trouble)) as notes:
         note = notes.read()
     assert note.lag is not None
-    assert (note.lag_of, note.lag.confirmed.term) == (End(Term(64), 7, 9), 64)
+    assert (note.lag_of, note.lag.confirmed.term) == (TermEnd(Term(64), 7, 9), 64)
     (match,) = note.lag.matches
-    assert (match.name, match.led, match.holds) == ("cm2:51450", 1, End(Term(64), 6, 9))
+    assert (match.name, match.led, match.holds) == ("cm2:51450", 1, TermEnd(Term(64), 6, 9))
     assert note.lag.confirmed.at - match.copied_until == 1000
 
 

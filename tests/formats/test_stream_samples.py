@@ -94,15 +94,15 @@ def test_a_sample_of_a_replication_stream_is_accepted() -> None:
     said = replication_sample()
     greetings = [wire.open_word(said[f"greeting of the {who}"]) for who in ("dialler", "other")]
     for place, opened in ((0, greetings[0]), (1, greetings[1])):
-        greeting = wire.take_greeting(opened.said)
+        greeting = wire.take_greeting(opened.payload)
         check_greeting(ours(place), opened, greeting, "there")
         assert MessageSealer("pool", opened.sender, KEY).sealed(opened, b"", 0)
-    stream = transcript((greetings[0].said, greetings[1].said))
+    stream = transcript((greetings[0].payload, greetings[1].payload))
     sealer = MessageSealer("pool", A, KEY)
     assert sealer.sealed(wire.open_word(said["proof of the dialler"]), stream, 0)
     opened = wire.open_word(said["advert of the dialler"])
     assert sealer.sealed(opened, stream, 1)
-    assert wire.put_advert(wire.take_advert(opened.said)) == opened.said
+    assert wire.put_advert(wire.take_advert(opened.payload)) == opened.payload
     asked = replication_pb2.ChangesRequest.FromString(said["ChangesRequest"])
     assert ours(0).answerable(asked.asker) == B
     part = replication_pb2.ChangesPart.FromString(said["ChangesPart"])

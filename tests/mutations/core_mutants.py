@@ -38,7 +38,7 @@ PROMISES = (
     Mutant(
         "votes while mute",
         "core/lease.py",
-        "    if is_mute(rules, state, now) or state.role is Role.PRE:\n",
+        "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
         test("core/test_voter.py::test_a_mute_member_grants_nothing"),
@@ -46,8 +46,8 @@ PROMISES = (
     Mutant(
         "votes before it is ready",
         "core/lease.py",
-        "    if is_mute(rules, state, now) or state.role is Role.PRE:\n",
-        "    if now < state.mute_until:\n",
+        "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
+        "    if now < state.embargo_until:\n",
         "something of an earlier life may still run here",
         test("core/test_voter.py::test_a_member_in_pre_grants_nothing"),
     ),
@@ -173,8 +173,8 @@ RESTARTS = (
     Mutant(
         "no silence after a wipe",
         "core/member.py",
-        "mute_until=Millis(now + silence) if mute and not needs_nobody else LONG_AGO,\n",
-        "mute_until=LONG_AGO,\n",
+        "embargo_until=Millis(now + silence) if embargoed and not needs_nobody else LONG_AGO,\n",
+        "embargo_until=LONG_AGO,\n",
         "a member that lost its disk may have promised anything",
         test(
             "core/test_voter.py::test_a_forgetful_member_that_restarts_is_still_forgetful",
@@ -208,8 +208,8 @@ RESTARTS = (
     Mutant(
         "a clean stop forgets that it was mute",
         "core/resign.py",
-        "        mute_until=Millis(max(0, state.mute_until)),\n",
-        "        mute_until=Millis(0),\n",
+        "        embargo_until=Millis(max(0, state.embargo_until)),\n",
+        "        embargo_until=Millis(0),\n",
         "two restarts after a wipe, and it speaks too early",
         test("core/test_guards.py::test_a_mute_member_that_stops_writes_down_until_when"),
     ),
@@ -259,7 +259,7 @@ AUTHORITY = (
     Mutant(
         "an ack of a mute member names the leader",
         "core/voter.py",
-        "    if is_mute(rules, state, state.now):\n",
+        "    if is_vote_embargoed(rules, state, state.now):\n",
         "    if state.now < 0:\n",
         "it may have voted for a later candidate and forgotten it",
         test("core/test_voter.py::test_a_mute_members_ack_does_not_count"),
@@ -422,7 +422,7 @@ CANDIDATES = (
     Mutant(
         "stands while mute",
         "core/queries.py",
-        "    if now < state.mute_until:\n",
+        "    if now < state.embargo_until:\n",
         "    if now < 0:\n",
         "its own vote may be promised to another",
         test("core/test_candidate.py"),
@@ -495,7 +495,7 @@ ENDINGS = (
     Mutant(
         "leaves the lead, not its controllee",
         "core/roles.py",
-        "        state.do(Stop(state.term, kill=True, because=because))\n",
+        "        state.do(EndLeadership(state.term, kill=True, because=because))\n",
         "",
         "the tree runs until its deadline, beside a member that follows another",
         story("case10_leader_hears_a_leader"),
@@ -813,7 +813,7 @@ HOLDS = (
     Mutant(
         "after a boot, a paused holder asks nobody",
         "core/queries.py",
-        "        if not (rules.elects_itself and state.record.forgetful):\n",
+        "        if not (rules.elects_itself and state.record.started_without_record):\n",
         "        if True:\n",
         "it was given up while it was off, and leads beside the others if it is cut off",
         test("core/test_hold.py::test_a_paused_holder_that_boots_asks_a_majority"),
@@ -877,7 +877,7 @@ MISTAKES = (
     Mutant(
         "a mode is confirmed by a member that may go back",
         "core/queries.py",
-        " and not said.other_mode",
+        " and not standing.other_mode",
         "",
         "it goes back to the old mode, which its disk still allows",
         test("core/test_mode.py::test_all_must_confirm"),
@@ -941,7 +941,7 @@ MISTAKES = (
     Mutant(
         "a disable without a leader begins beside a scheduler",
         "core/hold.py",
-        "    return said.controllee.state is ControlleeState.STOPPED\n",
+        "    return standing.controllee.state is ControlleeState.STOPPED\n",
         "    return True\n",
         "the last leader's scheduler cannot be killed",
         test("core/test_hold_in_trouble.py"),

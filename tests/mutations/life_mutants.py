@@ -202,8 +202,8 @@ MISFITS = (
     Mutant(
         "one voter's word ends the silence of who lost its disk",
         "core/lease.py",
-        " and None not in said:\n",
-        " and any(said):\n",
+        " and None not in standings:\n",
+        " and any(standings):\n",
         "the one that is missing may be the leader with the longest lease",
         story("lost_disk_file_with_defaults"),
     ),

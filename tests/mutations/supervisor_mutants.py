@@ -33,8 +33,8 @@ KEEPER = (
     Mutant(
         "a start beside a dying tree",
         "supervisor/controllee_manager.py",
-        '        if tree and tree.kill_loop:\n            return "the tree',
-        '        if tree and not tree:\n            return "the tree',
+        '        if tree and tree.kill_loop:\n            return "the scheduler',
+        '        if tree and not tree:\n            return "the scheduler',
         "two on one host",
         test("supervisor/test_stuck.py::test_asked_stop"),
     ),

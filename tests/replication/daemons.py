@@ -68,7 +68,7 @@ class Running:
 
     @contextmanager
     def controllee(self) -> Iterator[None]:
-        """The lock of a controllee that runs."""
+        """The lock of a scheduler that runs."""
         with (self.daemon.config.state_dir / LOCK).open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH)
             yield

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from hadelect.core.replication.effects import Concern, Save
-from hadelect.core.versions import Line, continued
+from hadelect.core.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.file_watcher import Watched
 from hadelect.replication.manifest import BLOCK
@@ -39,10 +39,10 @@ class Member:
     def watched(self, may_run: Callable[[], bool] = lambda: False) -> Watched:
         return Watched([self.queue, self.spool], self.store.watches, may_run)
 
-    def snap(self) -> Line | None:
+    def snap(self) -> Lineage | None:
         return self.store.snapshot(self.line_of(1))
 
-    def line_of(self, term: int) -> Callable[[str], Line]:
+    def line_of(self, term: int) -> Callable[[str], Lineage]:
         return lambda digest: continued(self.store.held, Term(term), digest, self.store.number)
 
 
@@ -72,7 +72,7 @@ def same(one: Member, other: Member) -> bool:
     return tree(one.queue) == tree(other.queue) and tree(one.spool) == tree(other.spool)
 
 
-def send(source: Member, target: Member, line: Line | None = None) -> int:
+def send(source: Member, target: Member, line: Lineage | None = None) -> int:
     """Transfer a version as the daemons do; return the bytes sent."""
     line = line or source.store.held
     assert line is not None

@@ -7,19 +7,19 @@ from hadelect.core.replication import effects as do
 from hadelect.core.replication import events as ev
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Line, Replica, newer
+from hadelect.core.versions import Lineage, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 
 @dataclass(frozen=True)
 class State:
-    held: Line | None = None
+    held: Lineage | None = None
     leads: Term = NO_TERM
     working: bool = False
     due: bool = False
-    offered: tuple[tuple[Name, Line], ...] = ()
+    offered: tuple[tuple[Name, Lineage], ...] = ()
     bad: tuple[Name, ...] = ()  # Peers whose transfers failed since the last success.
-    fetching: tuple[Name, Line] | None = None
+    fetching: tuple[Name, Lineage] | None = None
     serial: int = 0
     failures: tuple[ev.Failed, ...] = ()
     no_stream: str = ""  # Why a peer is not connected, as last heard.
@@ -44,7 +44,7 @@ def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
 def step(rules: ReplicationRules, state: State, event: ev.Event, now: Millis) -> Decision:
     said: tuple[do.Effect, ...] = ()
     match event:
-        case ev.Told():
+        case ev.LeaderUpdate():
             state = replace(state, leads=event.term if event.leads else NO_TERM, due=event.leads)
         case ev.HadGone():
             state = replace(state, leads=NO_TERM)

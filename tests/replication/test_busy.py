@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.events import Changed
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication import disk, file_tree, file_watcher, inotify, shadow, watches
 from hadelect.replication.disk import StoreError
 from hadelect.replication.file_tree import EntryPath
@@ -76,7 +76,7 @@ def writing(program: str, where: Path) -> Iterator[subprocess.Popen[bytes]]:
             writer.kill()
 
 
-def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Line | None:
+def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Lineage | None:
     """Take a snapshot under a writer that pauses after the third round.
 
     On a busy machine it could otherwise write in every round, and the snapshot would rightly fail.

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication.disk import GoneError
 from hadelect.replication.manifest import BLOCK
 from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
@@ -37,13 +37,13 @@ def all_of_it(member: Member) -> None:
         pass
 
 
-def held(member: Member) -> Line:
+def held(member: Member) -> Lineage:
     assert member.store.held is not None
     return member.store.held
 
 
 def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> None:
-    """A leader's first act is a mark; whatever its controllee then writes over, the version that
+    """A leader's first act is a mark; whatever its scheduler then writes over, the version that
     was fetched, and the one before it, come back.
     """
     second, before = held(fetched), tree(fetched.queue)
@@ -93,7 +93,7 @@ def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: P
 
 
 def test_a_controllee_was_quicker(fetched: Member) -> None:
-    """If a controllee overwrote a block, the catch-up ends and the next snapshot is complete."""
+    """If a scheduler overwrote a block, the catch-up ends and the next snapshot is complete."""
     overwrite(fetched, b"third")
     second = held(fetched)
     all_of_it(fetched)

@@ -11,8 +11,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from hadelect.core.replication.events import Failure, Told
-from hadelect.core.versions import Line
+from hadelect.core.replication.events import Failure, LeaderUpdate
+from hadelect.core.versions import Lineage
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon import CALLS, WAITING_CALLS
@@ -25,7 +25,7 @@ MIB = 1 << 20
 
 
 class Forged(Seal):
-    def of_line(self, line: Line) -> bytes:
+    def of_line(self, line: Lineage) -> bytes:
         return b"\0" * SIZE
 
 
@@ -162,11 +162,13 @@ async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, backup):
         async with Had(leader.daemon) as first:
             await first.leads(7)
-            await until(lambda: leader.daemon.local.told.leads)
+            await until(lambda: leader.daemon.local.update.leads)
             async with Had(leader.daemon) as second:
-                await until(lambda: leader.daemon.local.told == Told(None))  # The first is gone.
+                await until(
+                    lambda: leader.daemon.local.update == LeaderUpdate(None)
+                )  # The first is gone.
                 await second.leads(71)
-                await until(lambda: leader.daemon.local.told.term == 71)
+                await until(lambda: leader.daemon.local.update.term == 71)
                 (leader.root / "job").write_bytes(b"x")
                 await until(lambda: content(backup) == content(leader) != {})
                 await second.hears(lambda word: word.replica.version.term == 71)
@@ -243,7 +245,7 @@ async def test_a_clean_stop_among_too_many_processes(
 # --- The members change ---
 
 
-def told_of(*daemons: Running) -> pb.Daemons:
+def leader_update(*daemons: Running) -> pb.Daemons:
     """As HAD says it."""
     return pb.Daemons(
         daemons=[
@@ -270,10 +272,10 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
         await until(lambda: content(backup) == content(leader) != {})
         assert content(new) == {}
         for one in (had, beside):
-            await one.say(daemons=told_of(leader, backup, new))
+            await one.say(daemons=leader_update(leader, backup, new))
         await until(lambda: content(new) == content(leader))
         assert backup.daemon.peers.connected(new.daemon.driver.rules.me)
-        await had.say(daemons=told_of(leader, new))
+        await had.say(daemons=leader_update(leader, new))
         gone = backup.daemon.driver.rules.me
         await until(lambda: not leader.daemon.peers.connected(gone))
         assert gone.encode() not in leader.daemon._metrics_text()
@@ -282,10 +284,10 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
         lead = leader.daemon.driver.rules.me
         await until(lambda: "is no member" in backup.daemon.peers.trouble(lead))
         assert content(backup) == {"job": b"1"}
-        await beside.say(daemons=told_of(leader, new))
+        await beside.say(daemons=leader_update(leader, new))
         await until(lambda: not backup.daemon.driver.rules.peers)
-        await beside.say(daemons=told_of(leader, new, backup))
-        await had.say(daemons=told_of(leader, new, backup))
+        await beside.say(daemons=leader_update(leader, new, backup))
+        await had.say(daemons=leader_update(leader, new, backup))
         await until(lambda: content(backup) == content(leader))
 
 

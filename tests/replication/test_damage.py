@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import BreakCause, Line
+from hadelect.core.versions import BreakCause, Lineage
 from hadelect.replication.version_store import MOST_ALARMS, SAME_ACCIDENT_SECONDS
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
 
 HOUR = 3600
 
 
-def cause(line: Line | None) -> BreakCause | None:
+def cause(line: Lineage | None) -> BreakCause | None:
     """If this version is a break."""
     assert line is not None
     last = line.last_break

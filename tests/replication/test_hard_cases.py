@@ -198,7 +198,7 @@ def test_a_root_that_becomes_a_link(pair: tuple[Member, Member]) -> None:
 
 
 def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) -> None:
-    """If the parent directory is replaced, our open files are not those of a controllee."""
+    """If the parent directory is replaced, our open files are not those of a scheduler."""
     leader, standby = pair
     leader.queue.write_bytes(b"1")
     leader.snap()

@@ -9,7 +9,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match
-from hadelect.core.versions import BreakCause, End, Line, Version, as_break
+from hadelect.core.versions import BreakCause, Lineage, TermEnd, Version, as_break
 from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication import wire
@@ -71,7 +71,7 @@ def test_a_note_that_cannot_be_read_is_told(tmp_path: Path, text: str) -> None:
 @pytest.mark.parametrize("sent_at", [None, Millis(0), Millis(123_456)])
 def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
     said = Advert(
-        line=Line(KNOWN, (End(Term(1), 3, 9), End(Term(1), 5, 8)), 7),
+        line=Lineage(KNOWN, (TermEnd(Term(1), 3, 9), TermEnd(Term(1), 5, 8)), 7),
         known=KNOWN,
         age_ms=Millis(7),
         idle_ms=Millis(8),
@@ -86,12 +86,12 @@ def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
 def test_a_line_of_an_earlier_release() -> None:
     """It names no stores."""
     said = pb.Line(version=put_version(KNOWN), ends=[pb.End(term=1, sequence=3)])
-    assert wire.take_line(said) == Line(KNOWN, (End(Term(1), 3),))
+    assert wire.take_line(said) == Lineage(KNOWN, (TermEnd(Term(1), 3),))
 
 
 def test_a_break_arrives_as_it_was_sent() -> None:
     """A cause of a later release is still a break; one after its version is nonsense."""
-    line = as_break(Line(KNOWN), BreakCause.VANISHED)
+    line = as_break(Lineage(KNOWN), BreakCause.VANISHED)
     advert = Advert(line=line, clean=True)
     assert wire.take_advert(wire.put_advert(advert)) == advert
     said = wire.put_line(line)
@@ -103,7 +103,7 @@ def test_a_break_arrives_as_it_was_sent() -> None:
         wire.take_line(said)
 
 
-END = End(Term(64), 7, 9)
+END = TermEnd(Term(64), 7, 9)
 LAG = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(Match(Name("cm2:1"), holds=END),))
 
 

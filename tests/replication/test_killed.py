@@ -117,7 +117,7 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
 
 
 def _written_over(member: Member) -> None:
-    """By a controllee; then the version that was fetched is restored."""
+    """By a scheduler; then the version that was fetched is restored."""
     fetched = member.store.versions()[0].line
     member.queue.write_bytes(b"written over")
     (member.spool / "fresh").unlink()

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import End, Line, Version, contains
+from hadelect.core.versions import Lineage, TermEnd, Version, contains
 from hadelect.core.vocabulary import Term
 from hadelect.replication import blocks, disk, shadow, store_parts
 from hadelect.replication.disk import (
@@ -68,7 +68,7 @@ def test_nothing_is_installed_under_a_controllee(source: Member, target: Member)
     with target.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
         assert target.store.received is not None
-        with pytest.raises(LockedError, match="a controllee runs"):
+        with pytest.raises(LockedError, match="a scheduler runs"):
             target.store.install(target.store.received)
         assert not target.queue.exists()
     target.reopen()
@@ -115,7 +115,7 @@ def test_what_is_expected_at_a_start(source: Member, target: Member) -> None:
         member.queue.unlink()
         assert f"{member.queue} is not there" in member.store.expected_files.missing()
         with pytest.raises(EmptyStateError, match="is not there"):
-            member.store.mark(lambda digest: Line(Version(Term(9), 1, digest)))
+            member.store.mark(lambda digest: Lineage(Version(Term(9), 1, digest)))
 
 
 def test_a_file_that_a_power_cut_left_empty_is_brought_back(
@@ -262,7 +262,7 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     incoming.block(ref, data)
     target.reopen()
     assert send(source, target) == sum(map(len, (b"content", b"bytes")))
-    older = Line(replace(line.version, sequence=line.version.sequence - 1))
+    older = Lineage(replace(line.version, sequence=line.version.sequence - 1))
     with pytest.raises(Refused, match="not newer"):
         source.store.receive(older, None)
 
@@ -280,7 +280,7 @@ def test_rot_in_the_shadow_is_not_served(source: Member) -> None:
     assert b"".join(source.store.read_only.read(line.version, refs)) == source.queue.read_bytes()
 
 
-def _refs(source: Member, line: Line) -> list:  # type: ignore[type-arg]
+def _refs(source: Member, line: Lineage) -> list:  # type: ignore[type-arg]
     other = Member(source.path / "other")
     incoming = other.store.receive(line, None)
     for change in source.store.read_only.changes(line.version, None):
@@ -342,7 +342,7 @@ def test_a_store_of_an_earlier_release(source: Member) -> None:
         db.execute("UPDATE versions SET ends = '[[0, 4]]'")
         db.commit()
     source.store = source.open()
-    assert source.store.held == Line(old.version, (End(Term(0), 4),))
+    assert source.store.held == Lineage(old.version, (TermEnd(Term(0), 4),))
     source.queue.write_bytes(b"more")
     new = source.snap()
     assert new
@@ -368,7 +368,7 @@ def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
 
 
 def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -> None:
-    """Setting aside and installing are one piece of work under one lock; under a controllee there
+    """Setting aside and installing are one piece of work under one lock; under a scheduler there
     is neither.
     """
     source.snap()
@@ -684,7 +684,7 @@ def test_a_busy_directory(source: Member, target: Member) -> None:
 def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Neither in this process nor in the next; once the controllee is gone, all of it is new."""
+    """Neither in this process nor in the next; once the scheduler is gone, all of it is new."""
     source.snap()
     replicate(source, target)
     source.queue.write_bytes(b"new")

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from hadelect.core.versions import Line
+from hadelect.core.versions import Lineage
 from hadelect.replication import watches
 from hadelect.replication.disk import EmptyStateError
 from hadelect.replication.manifest import BLOCK
@@ -32,7 +32,7 @@ class Trees(RuleBasedStateMachine):
         self.home = Path(tempfile.mkdtemp(dir=MEMORY))
         self.leader, self.backup = Member(self.home / "one"), Member(self.home / "two")
         self.term, self.turn, self.few = 1, 0, watches.FEW
-        self.kept: dict[str, tuple[Line, object]] = {}
+        self.kept: dict[str, tuple[Lineage, object]] = {}
 
     @initialize(few=st.sampled_from([0, watches.FEW]))
     def begin(self, few: int) -> None:

@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 
 from hadelect.config.model import Address, Config
-from hadelect.core.effects import Cancel, ChangeTerm, End, Extend, Run, Start, Stop
+from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import (
     CommandFinished,
     ControlleeChanged,
@@ -97,7 +97,7 @@ class StandInSupervisor:
     def extend(self, effect: Extend) -> None:
         self.extends += 1
 
-    def stop(self, effect: Stop) -> None:
+    def stop(self, effect: EndLeadership) -> None:
         revealed, self._secret = self._secret, secrets.token_hex(32)
         self.running = None
         self._hear(
@@ -111,7 +111,7 @@ class StandInSupervisor:
             )
         )
 
-    def end(self, effect: End) -> None:
+    def end(self, effect: EndRun) -> None:
         self._lives += 1
         self._hear(ControlleeChanged(effect.term, ControlleeState.STOPPED, because=effect.because))
 

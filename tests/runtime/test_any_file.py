@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hadelect.core.effects import Record
 from hadelect.core.events import Received, Tick
 from hadelect.core.frozen import asdict, replace
-from hadelect.core.record import Foreign, Head, Line, decode_line, encode_line, stepped
+from hadelect.core.record import Foreign, Head, RecordLine, decode_line, encode_line, stepped
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.runtime.store import FILE, Memory, Store, StoreError, Voters
 from hadelect.runtime.telemetry.history import entry_of, excerpt
@@ -137,7 +137,7 @@ def test_a_damaged_history_is_read_past_the_damage(lines: list[bytes]) -> None:
 
 
 EVENT = Received(A, say_alive(A, 64))
-LINES: tuple[Line, ...] = (
+LINES: tuple[RecordLine, ...] = (
     Head(1, "0.1", "2026-01-01T10:00:00.000Z", Millis(0)),
     stepped(Millis(5), EVENT, ()),
     stepped(Millis(6), Tick(Millis(6)), None),

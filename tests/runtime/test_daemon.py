@@ -25,7 +25,7 @@ from tests.runtime.members import led, pool_of, until
 
 
 async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
-    """It takes part soon, runs its controllee, and SIGTERM ends it with 0."""
+    """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
     had.start()
     await until(lambda: had.says("NEGOTIATOR runs"))
     had.process.send_signal(signal.SIGHUP)
@@ -88,7 +88,7 @@ async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: Had) -> None:
 
 @pytest.mark.full
 async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
-    """Systemd's soft limit of 1024: the daemon raises its own; the controllee's stays."""
+    """Systemd's soft limit of 1024: the daemon raises its own; the scheduler's stays."""
     given = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, given[1]))
     try:
@@ -160,7 +160,7 @@ async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
 
 @pytest.mark.parametrize("arguments", [["--no-such-option"], []])
 async def test_a_daemon_without_supervisor_is_refused(had: Had, arguments: list[str]) -> None:
-    """Nobody would hold the controllee's deadline: 78, and how to start it."""
+    """Nobody would hold the scheduler's deadline: 78, and how to start it."""
     had.run([*had.part("hadelect.daemon"), *arguments])
     assert had.ends() == 78
     assert had.says("hadelect had")
@@ -184,7 +184,7 @@ async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
 
 
 async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
-    """A controllee that does not stop: the second signal ends the daemon, and not with 0."""
+    """A scheduler that does not stop: the second signal ends the daemon, and not with 0."""
     stubborn = had.home / "stubborn"
     stubborn.write_text("#!/bin/sh\ntrap '' TERM\necho deaf\nwhile :; do sleep 1; done\n")
     stubborn.chmod(0o755)
@@ -192,7 +192,7 @@ async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
     had.start()
     await until(lambda: had.says("deaf"))
     had.process.send_signal(signal.SIGTERM)
-    await until(lambda: had.says("stops its controllee"))
+    await until(lambda: had.says("stops its scheduler"))
     time.sleep(1.2)  # Signals closer together count as one.
     had.process.send_signal(signal.SIGTERM)
     assert had.ends() != 0

@@ -12,6 +12,7 @@ from hadelect.core import effects
 from hadelect.core.effects import Record
 from hadelect.core.events import Event, Handover, Persisted, PersistFailed, Received, Tick
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Probe, Withdraw
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
@@ -32,8 +33,8 @@ def state(now: Millis) -> State:
         since=now,
         record=Record(),
         durable=0,
-        forgetful=False,
-        mute_until=Millis(0),
+        started_without_record=False,
+        embargo_until=Millis(0),
         report_due=now,
         patience_until=now,
         started_at=now,
@@ -112,16 +113,16 @@ def booted(
 async def test_effects_are_out_before_hear_returns() -> None:
     """No turn of the loop lies between an event and what it causes."""
     core = Script(
-        lambda _: (effects.Send(B, Withdraw(Term(7))), effects.Stop(Term(1), True, "why"))
+        lambda _: (effects.Send(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why"))
     )
     driver, hands = booted(core)
     driver.hear(WORD)
-    assert hands.done == [(B, Withdraw(Term(7))), effects.Stop(Term(1), True, "why")]
+    assert hands.done == [(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why")]
 
 
 async def test_people_are_told_last() -> None:
     """In the next turn of the loop: the streams have begun to speak by then."""
-    told = effects.Emit(Role.LEADER, Term(1), "leads")
+    told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="leads"))
     driver, hands = booted(Script(lambda _: (told, effects.Send(B, Withdraw(Term(7))))))
     driver.hear(WORD)
     asyncio.get_running_loop().call_soon(hands.done.append, "a stream speaks, too late")
@@ -131,7 +132,7 @@ async def test_people_are_told_last() -> None:
 
 async def test_people_are_told_of_what_our_own_bug_stops_half_way() -> None:
     """Before the process ends."""
-    told = effects.Emit(Role.LEADER, Term(1), "leads")
+    told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="leads"))
     driver, hands = booted(
         Script(lambda _: (told, effects.Start(Term(1), FAR))), lambda: hands.done.append("crashed")
     )
@@ -252,7 +253,7 @@ async def test_a_command_is_answered_and_its_operator_named() -> None:
 
     def answers(event: Event) -> tuple[effects.Effect, ...]:
         assert isinstance(event, Handover)
-        told = effects.Emit(Role.LEADER, Term(1), "moves")
+        told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="moves"))
         return (told, effects.Answer(event.id, ok=True, text="moved"))
 
     core.answers = answers

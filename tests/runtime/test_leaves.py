@@ -14,6 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.config.model import LogSpec
 from hadelect.core.effects import Emit
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.member import boot
 from hadelect.core.vocabulary import (
     Arbitration,
@@ -70,7 +71,7 @@ def test_the_journal_gets_priorities_and_no_time(
 
 
 def test_nobody_forges_a_log_line(tmp_path: Path) -> None:
-    """What a controllee, a hook or a peer says neither begins a line nor moves the cursor of who
+    """What a scheduler, a hook or a peer says neither begins a line nor moves the cursor of who
     reads the log; what people write stays readable.
     """
     log = Log(LogSpec(path=tmp_path / "HADLog"), "cm1:1")
@@ -86,7 +87,7 @@ def test_nobody_forges_a_log_line(tmp_path: Path) -> None:
 
 
 def test_a_json_line_carries_the_fields(tmp_path: Path) -> None:
-    """For collectors of logs; the controllee's lines are named."""
+    """For collectors of logs; the scheduler's lines are named."""
     log = Log(LogSpec(path=tmp_path / "log", json=True, debug=True), "cm1:1")
     log.info("leads", term=64)
     log.output("NEGOTIATOR stdout", "cycle done")
@@ -276,7 +277,12 @@ def test_no_reason_gives_systemd_an_order(tmp_path: Path) -> None:
         listener.bind(path)
         log, history = Log(LogSpec(path=tmp_path / "log"), A), History(tmp_path / "history", 0)
         readers = EventReaders(log, history, Metrics(), Notifier({"NOTIFY_SOCKET": path}))
-        led = Emit(Role.LEADER, Term(64), "votes\nMAINPID=1", was=Role.ELECTION)
+        led = Emit(
+            Role.LEADER,
+            Term(64),
+            logged(Kind.RESIGNED, because="votes\nMAINPID=1"),
+            was=Role.ELECTION,
+        )
         EventLog(RULES, readers, lambda: None).emit(led, "")
         heard = listener.recv(1000).decode()
         readers.systemd.close()
@@ -305,9 +311,15 @@ def values(metrics: Metrics) -> dict[str, float]:
 def test_the_metrics_of_the_contract_are_exposed() -> None:
     """The names that dashboards use, for the member and its peers."""
     metrics = Metrics()
-    metrics.told(Emit(Role.ELECTION, Term(0), "", Cause.SILENCE, Role.PASSIVE))
-    metrics.told(Emit(Role.LEADER, Term(0), "", Cause.SPLIT_BRAIN, Role.LEADER))
-    metrics.told(Emit(Role.LEADER, Term(0), ""))
+    metrics.count_event(
+        Emit(Role.ELECTION, Term(0), logged(Kind.RESIGNED, because=""), Cause.SILENCE, Role.PASSIVE)
+    )
+    metrics.count_event(
+        Emit(
+            Role.LEADER, Term(0), logged(Kind.RESIGNED, because=""), Cause.SPLIT_BRAIN, Role.LEADER
+        )
+    )
+    metrics.count_event(Emit(Role.LEADER, Term(0), logged(Kind.RESIGNED, because="")))
     metrics.message("Alive", "in")
     metrics.lag(0.02)
     seen = values(metrics)

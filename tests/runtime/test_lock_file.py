@@ -12,7 +12,7 @@ import pytest
 from hadelect.config.load import load
 from hadelect.core.events import Event, PeerRefused, Received
 from hadelect.core.frozen import replace
-from hadelect.core.lock import Claim, Lock, Look, Read, Remember, Rename, Touch
+from hadelect.core.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
 from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort
@@ -47,7 +47,7 @@ def head(member, number, **more):
 
 def finds_lock(files):
     with contextlib.suppress(LockError):
-        return bool(files.carry_out(Look()))
+        return bool(files.carry_out(FindClaim()))
     return False
 
 
@@ -57,25 +57,25 @@ def held(before: Claim, holder: Name) -> Claim:
 
 def test_members_share_one_lock_and_one_of_them_gets_it(member: Callable[[str], LockFiles]) -> None:
     one, other = member("one"), member("other")
-    free = one.carry_out(Look())
-    assert free == other.carry_out(Look()) == Claim(1, lock=free.lock)
+    free = one.carry_out(FindClaim())
+    assert free == other.carry_out(FindClaim()) == Claim(1, lock=free.lock)
     assert one.carry_out(Rename(free, held(free, B)))
     assert not other.carry_out(Rename(free, held(free, A)))
-    assert other.carry_out(Look()) == held(free, B)
+    assert other.carry_out(FindClaim()) == held(free, B)
 
 
 @pytest.mark.parametrize("sample", ["lock-1", "lock-2"])
 def test_a_stored_lock_opens(member, tmp_path, sample):
     shutil.copytree(SAMPLES / sample, tmp_path / "had.lock.d")
     files = member("one")
-    claim = files.carry_out(Look())
+    claim = files.carry_out(FindClaim())
     assert claim == Claim(17, A, Term(64), Millis(3000), CONFIG.id, "id-74e47cd567478b2f")
     assert files.carry_out(Read(claim.config)) == CONFIG
 
 
 def test_a_damaged_list_and_a_newer_one(member: Callable[[str], LockFiles]) -> None:
     files = member("one")
-    files.carry_out(Look())
+    files.carry_out(FindClaim())
     place = files.directory / "list-64.3.json"
     place.write_text("{")
     with pytest.raises(LockError, match="damaged"):
@@ -89,13 +89,13 @@ def test_where_the_file_system_is_not_mounted_no_lock_is_made(
     member: Callable[[str], LockFiles], tmp_path: Path
 ) -> None:
     """The member has used one before: without this, it would lead beside the others."""
-    member("one").carry_out(Look())
+    member("one").carry_out(FindClaim())
     away = (tmp_path / "had.lock.d").rename(tmp_path / "away")
     with pytest.raises(LockError, match="mount its file system"):
-        member("one").carry_out(Look())
-    member("new").carry_out(Look())  # It knows of none: but then this is another one.
+        member("one").carry_out(FindClaim())
+    member("new").carry_out(FindClaim())  # It knows of none: but then this is another one.
     with pytest.raises(LockError, match="not the pool's lock"):
-        member("one").carry_out(Look())
+        member("one").carry_out(FindClaim())
     shutil.rmtree(tmp_path / "had.lock.d")
     away.rename(tmp_path / "had.lock.d")
     assert finds_lock(member("one"))
@@ -108,7 +108,7 @@ def test_a_mount_point_of_fstab_with_nothing_mounted(
     table.write_text(f"# servers\nhead:/x {tmp_path} nfs defaults 0 0\n")
     monkeypatch.setattr("hadelect.config.shared_place.FSTAB", table)
     with pytest.raises(LockError, match="is not mounted"):
-        member("one").carry_out(Look())
+        member("one").carry_out(FindClaim())
 
 
 def test_the_first_member_makes_the_lock_when_it_sees_the_others_write_there(member, tmp_path):
@@ -127,20 +127,20 @@ def test_no_lock_is_made_in_a_bare_mount_point(member, tmp_path):
     first = head(member, 1, share=tmp_path / "bare")
     for _ in range(3):
         with pytest.raises(LockError, match="`hadelect lock create"):
-            first.carry_out(Look())
+            first.carry_out(FindClaim())
 
 
 def test_an_operator_makes_a_lock_that_is_gone(member, tmp_path):
     files = member("one")
-    lost = files.carry_out(Look())
+    lost = files.carry_out(FindClaim())
     shutil.rmtree(files.directory)
     assert not finds_lock(files)
     LockDirectory(tmp_path / "had.lock", tmp_path / "one").create("the server burnt")
-    assert files.carry_out(Look()).lock != lost.lock
+    assert files.carry_out(FindClaim()).lock != lost.lock
 
 
 def test_the_leaders_lock_is_the_pools_after_a_restart_too(member):
-    own = member("one").carry_out(Look())
+    own = member("one").carry_out(FindClaim())
     member("one").carry_out(Remember("id-shared"))
     assert not finds_lock(member("one"))
     member("one").carry_out(Remember(own.lock))
@@ -149,17 +149,17 @@ def test_the_leaders_lock_is_the_pools_after_a_restart_too(member):
 
 def test_a_backup_that_is_copied_over_the_lock_leaves_one_name(member):
     files = member("one")
-    old = files.carry_out(Look())
+    old = files.carry_out(FindClaim())
     name = next(files.directory.glob("lock-*"))
     files.carry_out(Rename(old, held(old, A)))
     name.touch()
-    assert files.carry_out(Look()).holder == A
+    assert files.carry_out(FindClaim()).holder == A
     assert not files.carry_out(Rename(old, held(old, B)))
 
 
 def test_a_directory_that_takes_no_writes(member):
     files = member("one")
-    files.carry_out(Look())
+    files.carry_out(FindClaim())
     files.carry_out(Touch())
     assert not list(files.directory.glob("trial-*"))
     (files.directory / "trial-127.0.0.1%3A1").mkdir()
@@ -180,10 +180,10 @@ def test_where_the_state_is_not_mounted(member, tmp_path, monkeypatch):
 
 def test_a_directory_without_a_lock(member: Callable[[str], LockFiles]) -> None:
     files = member("one")
-    files.carry_out(Look())
+    files.carry_out(FindClaim())
     next(files.directory.glob("lock-*")).unlink()
     with pytest.raises(LockError, match="has no lock in it"):
-        files.carry_out(Look())
+        files.carry_out(FindClaim())
 
 
 async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> None:
@@ -200,4 +200,4 @@ async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> 
     files.directory.with_name("away").rename(files.directory)
     port.send(Resign(DeathProof(Term(64), A, ""), None, "it stops"))
     await asyncio.to_thread(port.close, 30)
-    assert files.carry_out(Look()).holder is None
+    assert files.carry_out(FindClaim()).holder is None

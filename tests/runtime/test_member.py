@@ -58,7 +58,7 @@ async def get(running: Running, path: str) -> tuple[int, str]:
 
 
 async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
-    """Exactly one leads and runs the controllee; its deadline is extended; the others follow."""
+    """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
     async with pool_of(tmp_path) as pool:
         leader = await led(pool)
         await until(lambda: leader.supervisor.extends > 3)

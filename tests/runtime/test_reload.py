@@ -59,7 +59,7 @@ def slower(config: Config) -> Config:
 
 
 async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
-    """Rules, streams, supervisor, digest and warnings follow; leader and controllee stay."""
+    """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
     async with pool_of(tmp_path, 3, written) as pool:
         leader = await led(pool)
         before = [facts(running) for running in pool]
@@ -129,7 +129,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
 async def test_what_must_be_equal_is_refused_as_a_whole(
     tmp_path: Path, change: Callable[[Config], Config]
 ) -> None:
-    """Arbitration, pool and controllee: not even the timing beside them is taken."""
+    """Arbitration, pool and scheduler: not even the timing beside them is taken."""
     async with pool_of(tmp_path, 1, written) as (running,):
         await led([running])
         running.file = lambda: replace(change(running.config), lease=9.0)
@@ -216,7 +216,7 @@ async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path
 
 async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     """The core's rules, the supervisor's commands and the patience of orders follow; nobody moves.
-    STATUS_INTERVAL of an external controllee waits for a restart.
+    STATUS_INTERVAL of an external scheduler waits for a restart.
     """
     async with pool_of(tmp_path, 1, written) as (running,):
         await led([running])

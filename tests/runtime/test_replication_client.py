@@ -11,17 +11,17 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from hadelect.core.effects import Cancel, Run
-from hadelect.core.events import CommandFinished, Event, Received, ReplicaChanged, ReplicationSaid
+from hadelect.core.events import CommandFinished, Event, Received, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Hello
-from hadelect.core.replica_gate import told_of
+from hadelect.core.replica_gate import leader_update
 from hadelect.core.state import State
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Outcome, Role, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client
-from hadelect.runtime.replication_client import ClientDeps, ReplicationClient, put_told
+from hadelect.runtime.replication_client import ClientDeps, ReplicationClient, put_leader_update
 from hadelect.runtime.telemetry.metrics import ReplicaMetrics
 from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 
@@ -139,7 +139,7 @@ async def test_what_the_daemon_says_of_the_copy_is_an_event(tmp_path: Path) -> N
         await daemon.say(pb.ToHad(said=pb.Said(because="a line is aside", warning=True)))
         expected = Replica(Version(Term(64), 5, DIGEST), ready=True)
         assert await side.next() == ReplicaChanged(expected)
-        assert await side.next() == ReplicationSaid("a line is aside", warning=True)
+        assert await side.next() == ReplicationLogged("a line is aside", warning=True)
 
 
 @pytest.mark.parametrize(
@@ -351,8 +351,10 @@ def test_who_is_told_of() -> None:
     state: State = boot(RULES, None, same_boot=True, now=Millis(0)).state
     followed = replace(state, role=Role.PASSIVE, leader=Name(B), term=Term(65))
     heard = replace(followed, patience_until=Millis(state.now + 1))
-    assert put_told(told_of(RULES, heard)) == pb.Told(leader=B, term=65)
+    assert put_leader_update(leader_update(RULES, heard)) == pb.Told(leader=B, term=65)
     silent = replace(followed, patience_until=Millis(state.now))
-    assert put_told(told_of(RULES, silent)) == pb.Told(leader=B, term=65)  # We may be cut off.
+    assert put_leader_update(leader_update(RULES, silent)) == pb.Told(
+        leader=B, term=65
+    )  # We may be cut off.
     among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
-    assert put_told(told_of(RULES, among_us)) == pb.Told(term=65)
+    assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(term=65)

@@ -85,7 +85,7 @@ def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
     assert store.voters == other
     assert store.found.record == RECORD
     assert reopened(tmp_path).voters == other
-    assert reopened(tmp_path).found.record == replace(RECORD, forgetful=True)
+    assert reopened(tmp_path).found.record == replace(RECORD, started_without_record=True)
 
 
 # --- whether the record is the newest of this boot ------------------------------------------------

@@ -17,7 +17,7 @@ def strike(side: "Side", accident: Accident) -> None:
     world = side.pool.world
     if world.counters["accidents"] >= MOST or side.switching:
         return
-    running = "under a running controllee" if side.store.locked else "where no controllee runs"
+    running = "under a running scheduler" if side.store.locked else "where no scheduler runs"
     side.pool.referees.accident(side.machine.name)
     world.say(side.machine.name, accident(side))
     world.counters["accidents"] += 1

@@ -3,7 +3,7 @@
 On a random day several things must meet within one lease before a broken promise shows. Here the
 pool is settled, the leader keeps only the voters that it needs, the others already stand for its
 place, and then these voters forget, restart or change sides: whoever grants anything too early, or
-leads too long, has two controllees at once. Margins are tight, so that the arithmetic of leases
+leads too long, has two schedulers at once. Margins are tight, so that the arithmetic of leases
 itself is judged.
 """
 
@@ -102,7 +102,7 @@ class Aim:
         return self._part([voter.name], successor)
 
     def hang(self) -> None:
-        """Its controllee is in state D when it has to go."""
+        """Its scheduler is in state D when it has to go."""
         self.leader.stuck_until = self.world.now + 2 * self.rules.lease_ms
         if self.dice.random() < 0.5:
             self.leader.kill_daemon()

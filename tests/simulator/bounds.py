@@ -1,7 +1,7 @@
 """How long the design's rules may take, worst case, in milliseconds of true time.
 
 `bound_ms`: from the moment when everything is whole again (all machines up, all processes running,
-no cut, a kind network) to exactly one leader with a running controllee whom all follow:
+no cut, a kind network) to exactly one leader with a running scheduler whom all follow:
 
     start      supervisor and daemon exec, the restart backoff of a daemon that kept crashing
   + mute       the longest promise that a member without memory may have given (lease + 1 %)
@@ -11,7 +11,7 @@ no cut, a kind network) to exactly one leader with a running controllee whom all
   + turns      the k-th survivor waits k x 150 ms
   + rounds     an objection or a silent voter costs a round of 500 ms, an even split another one
   + errands    three hooks that hang, the wait after a fence command that failed
-  + dead tree  the old controllee dies with its deadline, at the latest a lease after the last ack
+  + dead tree  the old scheduler dies with its deadline, at the latest a lease after the last ack
 
 Mute, promise, patience and the old tree's lease run at the same time but for patience, which may
 begin when a promise ends; so three leases are enough, and rounds are counted one for each member.

@@ -89,6 +89,6 @@ class Causes:
             and not (daemon.state.fitness.store or daemon.state.ending)
             and daemon.state.leader == leader
             and daemon.state.durable >= daemon.state.promise_serial
-            and daemon.now() >= daemon.state.mute_until
+            and daemon.now() >= daemon.state.embargo_until
             and (name == leader or not world.network.is_cut(leader, name))
         ]

@@ -1,6 +1,6 @@
 """What happens to a pool on a bad day: one method for each event that `Faults` gives a weight to.
 
-Law: init is never stopped while its daemon is, on one machine: that is outside the promise (the
+Init is never stopped while its daemon is, on one machine: that is outside the promise (the
 manual says so first). Everything else may meet everything else.
 """
 
@@ -68,7 +68,7 @@ def change_hold(world: "World", dice: Random) -> None:
             machine.command(HoldPool(NOBODY, new, "an operator asks"))
         elif daemon.rules.holds:
             machine.command(HoldPool(NOBODY, None, "an operator asks"))
-        elif not world.machines[hold.holder].up and hold.untouched:
+        elif not world.machines[hold.holder].up and hold.is_pause:
             machine.command(HoldPool(NOBODY, None, "it has burnt", lost=hold.holder))
 
 

@@ -1,6 +1,6 @@
 """A machine's CLOCK_BOOTTIME: starts anywhere, runs a little too fast or too slow.
 
-Law: two clocks of one pool differ by at most 1 % in rate (the allowance that promises carry), so
+Two clocks of one pool differ by at most 1 % in rate (the allowance that promises carry), so
 every rate lies within +-MAX_DRIFT_PPM of true time. Whole milliseconds, rounded down.
 """
 

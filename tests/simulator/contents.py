@@ -1,6 +1,6 @@
-"""What the controllee's state ever was, in the whole pool: each content is an older one + a write.
+"""What the scheduler's state ever was, in the whole pool: each content is an older one + a write.
 
-Law: what a content contains is known for certain here, by its descent: no member can see that.
+What a content contains is known for certain here, by its descent: no member can see that.
 """
 
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ class Contents:
     _older: list[Content] = field(default_factory=lambda: [NOTHING])
     _written_at: list[int] = field(default_factory=lambda: [0])
     _empty: list[bool] = field(default_factory=lambda: [True])
-    strange: set[Content] = field(default_factory=set)  # By no controllee, on a copy.
+    strange: set[Content] = field(default_factory=set)  # By no scheduler, on a copy.
     # What a power cut left of a content: some of its files are empty.
     crash_images: dict[Content, Content] = field(default_factory=dict)
 

@@ -18,7 +18,7 @@ def count_start(
     else:
         counters[f"starts after a {'clean stop' if found.clean else 'crash'}"] += 1
     counters["starts inside a promise"] += active_promise(state, state.now) is not None
-    counters["starts mute"] += state.mute_until > state.now
+    counters["starts mute"] += state.embargo_until > state.now
 
 
 def count_change(counters: Counter[str], told: Emit, cause: Cause) -> None:

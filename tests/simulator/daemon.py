@@ -1,10 +1,10 @@
 """One life of a daemon: the real core, and the handler that carries out what it asks for.
 
-Law 1: the core sees its machine's clock and what its process reads, nothing else.
-Law 2 (for clients, docs/developer/supervision.md): a start or extend without an acknowledgement for
-       max(margin/2, lease/4), or a tree that is there 50 ms after its deadline, means that
-       supervisor or init is frozen: the daemon kills the init by its pidfd, waits until it has
-       ended, and reports the tree as stopped; unless the supervisor has said so meanwhile.
+1. The core sees its machine's clock and what its process reads, nothing else.
+2. As in docs/developer/supervision.md: a start or extend without an acknowledgement for
+   max(margin/2, lease/4), or a tree that is there 50 ms after its deadline, means that
+   supervisor or init is frozen: the daemon kills the init by its pidfd, waits until it has
+   ended, and reports the tree as stopped; unless the supervisor has said so meanwhile.
 """
 
 from typing import TYPE_CHECKING
@@ -15,7 +15,8 @@ from hadelect.core.effects import (
     Cancel,
     ChangeTerm,
     Emit,
-    End,
+    EndLeadership,
+    EndRun,
     Extend,
     Persist,
     Quit,
@@ -23,7 +24,6 @@ from hadelect.core.effects import (
     Send,
     SendDatagram,
     Start,
-    Stop,
     carry_out,
 )
 from hadelect.core.events import (
@@ -323,19 +323,19 @@ class Daemon(Sleeper):
         number = self._expect_answer(effect.deadline)
         self._command(lambda: self.supervisor.extend(self, number, effect.deadline))
 
-    def stop(self, effect: Stop) -> None:
+    def stop(self, effect: EndLeadership) -> None:
         verb = "kills" if effect.kill else "stops"
         self.world.say(self.name, f"{verb} NEGOTIATOR of term {effect.term}")
         self._command(lambda: self.supervisor.stop(effect.term, kill=effect.kill))
 
     def change_term(self, effect: ChangeTerm) -> None:
-        self.world.counters["terms taken without touching the controllee"] += 1
+        self.world.counters["terms taken without touching the scheduler"] += 1
         self.world.say(self.name, f"NEGOTIATOR of term {effect.term} goes on as {effect.to}")
         if effect.term in self._killed:
             self._killed += (effect.to,)
         self._command(lambda: self.supervisor.change_term(effect.term, effect.to))
 
-    def end_tree(self, effect: End) -> None:
+    def end_tree(self, effect: EndRun) -> None:
         self.world.say(self.name, f"ends NEGOTIATOR of term {effect.term}: {effect.because}")
         self._command(lambda: self.supervisor.end_tree(effect.term))
 

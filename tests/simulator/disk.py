@@ -1,7 +1,7 @@
 """The state directory of one machine: writes are in order, take their time, and may fail.
 
-Law: a record is found again after a crash exactly if its write had ended; a write under way when
-     its daemon is killed may or may not have ended.
+A record is found again after a crash exactly if its write had ended; a write under way when
+its daemon is killed may or may not have ended.
 """
 
 from collections import deque

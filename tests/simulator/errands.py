@@ -1,8 +1,8 @@
 """The administrator's commands, pretended: how long they take, how they end; two laws of theirs.
 
-Law 1: hooks of one member never run at once; the controllee never starts before HAD_PRE_START is
-       done.
-Law 2: commands of a daemon that is gone are killed with it.
+1. Hooks of one member never run at once; the scheduler never starts before HAD_PRE_START is
+   done.
+2. Commands of a daemon that is gone are killed with it.
 """
 
 from typing import TYPE_CHECKING
@@ -65,10 +65,10 @@ class Errands:
             self._supervisor.later(1, self._ends, daemon, run, Outcome.UNKNOWN)
 
     def started(self) -> None:
-        """The controllee's exec."""
+        """The scheduler's exec."""
         world, name = self._supervisor.world, self._supervisor.name
         if self._demanded and not self._prepared:
-            world.referees.broken(f"{name} starts its controllee without HAD_PRE_START")
+            world.referees.broken(f"{name} starts its scheduler without HAD_PRE_START")
         self._prepared = False
 
     def _draw(self, run: Run) -> tuple[Outcome, int]:

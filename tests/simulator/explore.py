@@ -4,7 +4,7 @@ Where the swarm throws dice, this tries everything: each message under way may b
 never, each member may be woken or left asleep, time may pass, a daemon may crash and start again, a
 machine may lose its disk, and an operator may change the members or pause the pool.
 The real core of three voters runs in mode majority; after every event the laws are judged: never
-two controllees, never two leaders of one term, core/invariants.py.
+two schedulers, never two leaders of one term, core/invariants.py.
 
 What is reduced, and why nothing is lost by it:
 1. A lost message is one that is never delivered; a paused member is one that is given nothing.
@@ -169,7 +169,7 @@ def changes(small: Small, node: Node, place: int) -> Iterator[tuple[str, Node]]:
             members = tuple([other for other in config.now.members if other != gone])
             order = ChangePool(0, members, config.now.witnesses, "why", config.id)
             yield f"{name} removes {gone}", small.order(node, place, order)
-    hold = HoldPool(0, Hold(name, untouched=True, because="why", since=0), "why")
+    hold = HoldPool(0, Hold(name, is_pause=True, because="why", since=0), "why")
     yield f"{name} is paused", small.order(node, place, hold)
 
 
@@ -177,7 +177,7 @@ def broken_law(rules: tuple[Rules, ...], node: Node) -> str:
     """The law that does not hold here; empty = all do."""
     trees = [own.me for own, member in zip(rules, node.members, strict=True) if member.tree]
     if len(trees) > 1:
-        return f"two controllees run: {', '.join(trees)}"
+        return f"two schedulers run: {', '.join(trees)}"
     led: list[int] = []
     for own, member in zip(rules, node.members, strict=True):
         state = member.state

@@ -35,7 +35,7 @@ class Faults:
     kill_ms: Range = (1, 1)  # From SIGKILL of the init to nothing left.
     start_ms: Range = (150, 150)  # From exec of a daemon to its first decision.
     exec_ms: Range = (1, 1)
-    quit_ms: Range = (40, 40)  # What the controllee takes after SIGTERM.
+    quit_ms: Range = (40, 40)  # What the scheduler takes after SIGTERM.
     errand_ms: Range = (5, 5)  # What a hook, a probe or the fence command takes …
     errand_fail: float = 0.0  # … and the chances that it fails, …
     errand_hang: float = 0.0  # … or takes longer than it may.
@@ -60,7 +60,7 @@ class Faults:
     controllee_exit: int = 0
     controllee_hang: int = 0
     exec_failure: int = 0
-    slow_quit: int = 0  # The controllee ignores SIGTERM.
+    slow_quit: int = 0  # The scheduler ignores SIGTERM.
     unkillable: int = 0  # State D for a while.
     leftover: int = 0  # The same, and the supervisor dies.
     cut: int = 0

@@ -14,8 +14,8 @@ from hadelect.core.lock import (
     MARKS,
     Answers,
     Claim,
+    FindClaim,
     Lock,
-    Look,
     Read,
     Remember,
     Rename,
@@ -125,7 +125,7 @@ class FileServer:
         if mount is Mount.READ_ONLY and isinstance(request, (Rename, Touch, Write)):
             return OSError("it takes no writes")
         server = self._own_locks[name] if mount in (Mount.OWN_LOCK, Mount.COPY) else self
-        if isinstance(request, Look):
+        if isinstance(request, FindClaim):
             disk.lock = disk.lock or server.claim.lock
             if disk.lock != server.claim.lock:
                 return OSError("it is not the pool's lock")
@@ -134,7 +134,7 @@ class FileServer:
     def carry_out(self, name: Name, request: Request) -> Any:
         world = self._world
         match request:
-            case Look():
+            case FindClaim():
                 since = world.now - world.dice.randint(0, OLD_MS if world.faults.files_late else 0)
                 shown = [old for until, old in self._before if until > since] + [self.claim]
                 seen = next(old for old in shown if old.number >= self._known.get(name, 0))

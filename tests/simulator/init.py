@@ -1,9 +1,9 @@
-"""The controllee's init: PID 1 of a namespace of its own, which holds the deadline.
+"""The scheduler's init: PID 1 of a namespace of its own, which holds the deadline.
 
-Law 1: the tree runs from `started` to `gone`; SIGKILL of the init, or of its parent, ends all of it
-       within `kill_ms`, whether the init is stopped or not.
-Law 2: when its machine's clock passes the deadline, an init that is not stopped kills its tree.
-Law 3: a tree in state D outlives its SIGKILL until `stuck_until`; it has had the signal, no more.
+1. The tree runs from `started` to `gone`; SIGKILL of the init, or of its parent, ends all of it
+   within `kill_ms`, whether the init is stopped or not.
+2. When its machine's clock passes the deadline, an init that is not stopped kills its tree.
+3. A tree in state D outlives its SIGKILL until `stuck_until`; it has had the signal, no more.
 """
 
 from collections.abc import Callable
@@ -34,7 +34,7 @@ class Init(Process):
         self.latest_asked = Millis(0)  # The latest deadline its daemon ever asked for.
         self.started = False
         self.since = 0  # When the tree started.
-        self.hung = False  # Its controllee lives and does nothing.
+        self.hung = False  # Its scheduler lives and does nothing.
         self.killed = False
         self.killed_at = 0
         self.gone = False
@@ -53,7 +53,7 @@ class Init(Process):
         return self.started and not self.gone
 
     def start(self, term: Term, deadline: Millis) -> None:
-        """The controllee's exec."""
+        """The scheduler's exec."""
         self.term = term
         self.started = True
         self.since = self.world.now
@@ -77,7 +77,7 @@ class Init(Process):
 
     def _look_at_clock(self) -> None:
         if self.machine.clock.read(self.world.now) >= self.deadline:
-            self.world.counters["controllees killed at their deadline"] += self.started
+            self.world.counters["schedulers killed at their deadline"] += self.started
             self.kill("its deadline passed")
         else:
             self.hold(self.deadline)
@@ -102,7 +102,7 @@ class Init(Process):
         world.at(at, self.vanish)
 
     def exits(self, because: str) -> None:
-        """The controllee ended by itself and left nothing behind."""
+        """The scheduler ended by itself and left nothing behind."""
         if not self.killed:
             self.ended_by = because
             self.vanish()

@@ -52,7 +52,7 @@ class Limits:
         self.forgets_hold(name)
         config = backup.config if backup else None
         hold = config.hold if config else None
-        if config is None or hold is None or hold.holder != name or hold.untouched:
+        if config is None or hold is None or hold.holder != name or hold.is_pause:
             return
         if any(other and other.id > config.id and other.hold != hold for other in on_disks):
             self._outdated[name] = hold

@@ -1,7 +1,7 @@
 """One central manager: power, clock, disk, and the processes on it.
 
-Law: what is on the disk outlives everything but `wipe`; a process outlives nothing; a tree in state
-     D outlives its supervisor, never the power.
+What is on the disk outlives everything but `wipe`; a process outlives nothing; a tree in state
+D outlives its supervisor, never the power.
 """
 
 from typing import TYPE_CHECKING
@@ -46,7 +46,7 @@ class Machine:
         self.exec_failures = 0  # So many of the next starts fail.
         self.habits: dict[CommandKind, str] = {}  # fails, hangs, unknown.
         self.treeless = False  # No init can be raised any more: its record cannot be written.
-        self.slow_quits = 0  # So many of the next graceful stops are ignored by the controllee.
+        self.slow_quits = 0  # So many of the next graceful stops are ignored by the scheduler.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.
         self._pause: tuple[tuple[str, ...], int] = ((), 0)  # The last one: of what, how long.
         self._pids = 100
@@ -69,7 +69,7 @@ class Machine:
         return self._pids
 
     def quit_length(self) -> int:
-        """What the controllee takes to end after SIGTERM."""
+        """What the scheduler takes to end after SIGTERM."""
         if self.slow_quits:
             self.slow_quits -= 1
             return 1 << 30
@@ -177,13 +177,13 @@ class Machine:
     def controllee_exits(self) -> None:
         tree = self.tree
         if tree is not None:
-            self.suffers("its controllee exits")
+            self.suffers("its scheduler exits")
             tree.exits("it exited")
 
     def controllee_hangs(self) -> None:
         tree = self.tree
         if tree is not None:
-            self.suffers("its controllee hangs")
+            self.suffers("its scheduler hangs")
             tree.hung = True
 
     def pause(self, what: tuple[str, ...], length_ms: int) -> None:

@@ -62,7 +62,7 @@ class Clone:
             self.machine.daemon.feed(PeerRefused(daemon.name, "it hears the original", refusal))
         self._apart.run_for(LOOK_MS)
         if self.machine.tree is not None:
-            world.referees.broken(f"a clone of {name} runs a controllee")
+            world.referees.broken(f"a clone of {name} runs a scheduler")
         world.at(world.now + LOOK_MS, self._look)
 
 

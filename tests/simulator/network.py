@@ -1,12 +1,12 @@
 """What carries messages: streams between pairs of daemons, datagrams between machines.
 
-Law 1: a stream is ordered in each direction (unless the faults say `reorder`) and dies with either
-       process: what was sent to a life of a daemon is never delivered to another life.
-Law 2: a lost packet delays a stream (TCP sends it again); it loses a datagram.
-Law 3: a cut stream holds what it was given until the cut heals, or is given up after the keepalive;
-       then all of it is lost and the pair dials again once it can.
-Law 4: a member gives up a stream that losses have kept silent for a lease, and dials again. It does
-       so as late as a real member may (`Session.look` in hadelect/runtime/net/session.py).
+1. A stream is ordered in each direction (unless the faults say `reorder`) and dies with either
+   process: what was sent to a life of a daemon is never delivered to another life.
+2. A lost packet delays a stream (TCP sends it again); it loses a datagram.
+3. A cut stream holds what it was given until the cut heals, or is given up after the keepalive;
+   then all of it is lost and the pair dials again once it can.
+4. A member gives up a stream that losses have kept silent for a lease, and dials again. It does
+   so as late as a real member may (`Session.look` in hadelect/runtime/net/session.py).
 """
 
 from collections.abc import Callable, Iterable

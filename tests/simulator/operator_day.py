@@ -94,7 +94,7 @@ class OperatorDay:
         if verdict is Verdict.REFUSED:
             self.world.run_for(1000)
             if self._trees() != before:
-                self.world.referees.broken(f"`{command}` was refused, and touched a controllee")
+                self.world.referees.broken(f"`{command}` was refused, and touched a scheduler")
             self.world.counters[JUDGED] += 1
 
     def burn_some(self) -> list[Name]:

@@ -5,7 +5,7 @@
    is killed then. Who would need it to hear of the other is as good as cut off; but only until a
    dial finds both awake, not after it.
 3. Only their own link cut: others hear both and have to tell them. Excused for `resolve_ms` in all.
-Law: 2 excuses no overlap that began after it was over, 3 nothing after the link has healed.
+2 excuses no overlap that began after it was over, 3 nothing after the link has healed.
 """
 
 from itertools import combinations

@@ -1,7 +1,7 @@
 """What every pretended process has in common: it can be stopped (SIGSTOP), continued and killed.
 
-Law 1: a dead process does nothing; work that was meant for it is lost.
-Law 2: a stopped process does nothing; work that was meant for it waits, in order, until SIGCONT.
+1. A dead process does nothing; work that was meant for it is lost.
+2. A stopped process does nothing; work that was meant for it waits, in order, until SIGCONT.
 """
 
 from abc import ABC, abstractmethod

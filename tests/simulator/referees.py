@@ -82,7 +82,7 @@ class Referees:
 
     def tree_started(self, init: "Init") -> None:
         self.running.append(init)
-        self.world.counters["controllees started"] += 1
+        self.world.counters["schedulers started"] += 1
         if len(self.running) > 1:
             self._two()
         self._check_token(init)
@@ -90,7 +90,7 @@ class Referees:
         if init.machine.clock.read(self.world.now) >= init.latest_asked:
             self.broken(f"{init.name} starts term {init.term} after its deadline")
         if len(self.running) > 1:  # Else the end of the one before has been judged.
-            self._unmoved(f"the controllee moves to {init.name}, term {init.term}")
+            self._unmoved(f"the scheduler moves to {init.name}, term {init.term}")
         self._keep_looking()
 
     def term_changed(self, init: "Init") -> None:
@@ -108,7 +108,7 @@ class Referees:
 
     def _ended(self, init: "Init") -> None:
         self.running.remove(init)
-        self._unmoved(f"the controllee of {init.name}, term {init.term}, ends: {init.ended_by}")
+        self._unmoved(f"the scheduler of {init.name}, term {init.term}, ends: {init.ended_by}")
 
     def _check_token(self, init: "Init") -> None:
         lock_knows = self.slowest.uses_lock and not self._lock_was_restored
@@ -147,21 +147,21 @@ class Referees:
                 self.limits.end_day_if_outdated(owner.state.record.config if owner else None)
                 self.limits.end_day_if_forgotten(owner.rules if owner else None)
             who = ", ".join(f"{tree.name} (term {tree.term})" for tree in self.running)
-            self.broken(f"two controllees run: {who}")
+            self.broken(f"two schedulers run: {who}")
         self.world.counters["overlaps while parted"] += 1
         self._check_overlap()
 
     def _check_overlap(self) -> None:
         for one, other in combinations(self.running, 2):
             if one.name == other.name:
-                self.broken(f"two controllees run on {one.name}")
+                self.broken(f"two schedulers run on {one.name}")
             until = self.partings.excused_until(one, other)
             late = until is not None and self.world.now > until + self._resolve_ms
             if not late or self.world.faults.harsh:
                 continue
             if not self.limits.excuses_overlap(one, other, self._resolve_ms):
                 self.broken(
-                    f"{one.name} and {other.name} both run a controllee although they could talk"
+                    f"{one.name} and {other.name} both run a scheduler although they could talk"
                 )
 
     def topology_changed(self) -> None:
@@ -191,7 +191,7 @@ class Referees:
             self._unmoved(f"{daemon.name} leaves term {before.term}")
 
     def persisted(self, name: Name, record: Record) -> None:
-        config = None if record.forgetful else record.config
+        config = None if record.started_without_record else record.config
         if config != self._configs.get(name):
             self._configs[name] = config
             self.partings.note()

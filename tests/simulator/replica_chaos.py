@@ -109,11 +109,11 @@ class ReplicaChaos:
             self.world.at(at, work)
 
     def accident_in_a_pause(self) -> None:
-        """An administrator pauses the pool, ends the controllee, and works on its files."""
+        """An administrator pauses the pool, ends the scheduler, and works on its files."""
         side = self._any()
         machine = side.machine
         if machine.tree is not None:
-            pause = Hold(machine.name, untouched=True, because="work on the state", since=0)
+            pause = Hold(machine.name, is_pause=True, because="work on the state", since=0)
             machine.command(HoldPool(0, pause, pause.because))
             self._soon((500, 1_000), machine.controllee_exits)
             self._soon((1_000, 9_000), lambda: self._work_on(side))
@@ -189,12 +189,12 @@ def heal(pool: "Pool") -> None:
 
 
 def restart_if_deleted(pool: "Pool") -> None:
-    """As `status` advises when the files are gone under a controllee that writes nothing."""
+    """As `status` advises when the files are gone under a scheduler that writes nothing."""
     for side in pool.sides.values():
         daemon = side.daemon
         is_gone = side.store.lacks_state or side.store.is_unused
         if daemon and daemon.state.live.missing and side.machine.tree and is_gone:
-            pool.world.referees.causes.note("an operator restarts the controllee")
+            pool.world.referees.causes.note("an operator restarts the scheduler")
             side.machine.command(Restart(0, "its state is missing"))
 
 

@@ -1,22 +1,22 @@
 """HAD's stream to its replication daemon (runtime/replication_client.py), pretended.
 
-Law 1: either side may end alone; the first words of every stream say all that the other must know,
-       and what was not answered is asked again.
-Law 2: a daemon that says nothing for SILENT_MS (it says something every second) does not answer.
-       After OVERDUE_MS already its copy is not ready.
-Law 3: every errand ends: done, failed, or unknown because the daemon is silent.
+1. Either side may end alone; the first words of every stream say all that the other must know,
+   and what was not answered is asked again.
+2. A daemon that says nothing for SILENT_MS (it says something every second) does not answer.
+   After OVERDUE_MS already its copy is not ready.
+3. Every errand ends: done, failed, or unknown because the daemon is silent.
 """
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationSaid
+from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import dataclass, replace
-from hadelect.core.replica_gate import UNKNOWN_YET, led_before, newest_heard, told_of
+from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
 from hadelect.core.replication.effects import ErrandDone
 from hadelect.core.replication.events import Event as ReplicationEvent
-from hadelect.core.replication.events import Flush, HadGone, Prepare, Told, Unwanted
+from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Prepare, Unwanted
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Name, Outcome
 from tests.simulator.process import Pipe
@@ -56,7 +56,7 @@ class ReplicaClient:
         self._serial = 0  # Counts the streams.
         self._open = False
         self._answers = False
-        self._told: Told | None = None
+        self._told: LeaderUpdate | None = None
         self._daemons: Daemons | None = None
         self._replica = UNKNOWN_YET  # As HAD heard it last.
         self._doubted: Replica | None = None  # The last report, while the next word is overdue.
@@ -159,7 +159,7 @@ class ReplicaClient:
         if daemons != self._daemons:
             self._daemons = daemons
             self._say(daemons)
-        told = told_of(had.rules, had.state)
+        told = leader_update(had.rules, had.state)
         if told != self._told:
             self._told = told
             self._say(told)
@@ -222,7 +222,7 @@ class ReplicaClient:
         self._to_hads_ear(CommandFinished(done.id, outcome, done.because))
 
     def told_people(self, because: str, *, warning: bool) -> None:
-        self._to_hads_ear(ReplicationSaid(because, warning))
+        self._to_hads_ear(ReplicationLogged(because, warning))
 
     def _to_hads_ear(self, word: Event) -> None:
         had = self._had

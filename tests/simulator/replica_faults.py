@@ -19,7 +19,7 @@ class ReplicaFaults:
     max_lag_ms: Millis = Millis(300_000)
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
-    # The controllee; times in milliseconds.
+    # The scheduler; times in milliseconds.
     write_ms: Range = (500, 500)  # Between two of its writes; (0, 0): it writes nothing.
     # Work on files.
     look_ms: Range = (5, 5)
@@ -44,7 +44,7 @@ class ReplicaFaults:
     gutted: int = 0  # Nearly all files are deleted.
     rolled_back: int = 0  # A backup is copied over the files.
     swapped: int = 0  # Another disk is mounted, or the first one again.
-    accident_in_a_pause: int = 0  # One of these, on a leader whose controllee was ended.
+    accident_in_a_pause: int = 0  # One of these, on a leader whose scheduler was ended.
     accident_in_a_stop: int = 0  # One of these, or an order, while all HADs are stopped.
     blackout: int = 0  # All machines lose power.
     no_room_to_save: int = 0
@@ -67,7 +67,7 @@ REPLICA_EVENTS = tuple(
 
 
 def kind(faults: ReplicaFaults) -> ReplicaFaults:
-    """The same configuration and controllee in a kind world."""
+    """The same configuration and scheduler in a kind world."""
     return ReplicaFaults(
         max_lag_ms=faults.max_lag_ms,
         interval_ms=faults.interval_ms,

@@ -43,7 +43,7 @@ class Notice:
             self._arm()
 
     def begin_checks(self) -> None:
-        """A controllee may run from now on."""
+        """A scheduler may run from now on."""
         if not self._checking:
             self._checking = True
             self._daemon.later(1, self._check)

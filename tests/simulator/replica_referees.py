@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 LAG_SLACK_MS = 1_300  # Noticing a write, a report each second.
 SILENT_MS = 3_500  # A peer whose machine was lost is believed for so long.
-NOTICED_MS = 5_000  # A daemon that works has seen by then that its controllee has ended.
+NOTICED_MS = 5_000  # A daemon that works has seen by then that its scheduler has ended.
 ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.EDITED)
 LATE_MS = 1_000  # HAD's word of a start reaches a daemon that lives.
 
@@ -77,7 +77,7 @@ class ReplicaReferees:
         self._begins_anew(name, kept)
 
     def _begins_anew(self, name: Name, kept: "Kept") -> None:
-        """That content is the state now, whatever the last controllee left."""
+        """That content is the state now, whatever the last scheduler left."""
         seen = self.seen[name]
         seen.last = replace(seen.last, content=kept.content)
         term = max(kept.line.version.term, seen.led)
@@ -130,7 +130,7 @@ class ReplicaReferees:
         store = self.pool.stores[machine.name]
         self.world.counters["switches"] += 1
         if machine.tree is not None:
-            self.broken(f"{machine.name}: {store.held} is installed under a running controllee")
+            self.broken(f"{machine.name}: {store.held} is installed under a running scheduler")
         unseen = self.world.now - self.seen[machine.name].stranger_at < UNSEEN_MS
         if not unseen and store.catalog.held is not None and old != self._last_held:
             self._check_saved(machine.name, old, store.catalog.held)
@@ -175,14 +175,14 @@ class ReplicaReferees:
             self._begun = replace(self._begun, content=store.content)
 
     def can_tell_writers_apart(self, name: Name) -> bool:
-        """Whether a change that comes now is surely not its controllee's, and the first such."""
+        """Whether a change that comes now is surely not its scheduler's, and the first such."""
         daemon, seen, now = self.pool.daemon_of(name), self.seen[name], self.world.now
         machine = self.world.machines[name]
         if (machine.trees and self.pool.stores[name].locked) or seen.edited:
             return False
         if daemon is None or daemon.stopped:
             return not seen.last.term
-        told = daemon.state.had.told
+        told = daemon.state.had.update
         if (told.started and not told.stopped) or machine.is_frozen:
             return False
         return now - max(seen.last.at, daemon.went_on_at, daemon.booted_at) > NOTICED_MS
@@ -321,7 +321,7 @@ class ReplicaReferees:
         self._trees.append(init)
         seen.consent, seen.told_loss, seen.started = False, False, init.term
         seen.edited = False
-        if self.world.now - seen.stranger_at < UNSEEN_MS:  # As if the controllee had done it.
+        if self.world.now - seen.stranger_at < UNSEEN_MS:  # As if the scheduler had done it.
             store.obvious = store.obvious or seen.looks_like
 
     def _starts_on_a_break(self, name: Name, store: "ReplicaStore") -> None:
@@ -467,7 +467,7 @@ class ReplicaReferees:
         """Who has not got what the leader has; empty = nobody."""
         trees = [name for name in self.pool.members if self.world.machines[name].tree is not None]
         if len(trees) != 1:
-            return f"controllees run on {trees}"
+            return f"schedulers run on {trees}"
         leader = self.pool.stores[trees[0]]
         daemon = self.world.machines[trees[0]].daemon
         members = daemon.rules.identity.members if daemon else ()

@@ -17,7 +17,7 @@ from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
 from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import BreakCause, Line, Version, continues, newer
+from hadelect.core.versions import BreakCause, Lineage, Version, continues, newer
 from tests.simulator.contents import NOTHING, Content, digest_of
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 KEPT = 5
 NOTED_NOTHING = Note(None, UNKNOWN_MS)
 
-LineOf = Callable[[str, BreakCause | None], Line]
+LineOf = Callable[[str, BreakCause | None], Lineage]
 Copies = tuple[Saved, ...]
 
 
@@ -41,7 +41,7 @@ class Trouble(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    line: Line
+    line: Lineage
     content: Content
 
 
@@ -88,7 +88,7 @@ class ReplicaStore:
     # -- what is there ---------------------------------------------------------------------------
 
     @property
-    def held(self) -> Line | None:
+    def held(self) -> Lineage | None:
         return self.catalog.held.line if self.catalog.held else None
 
     @property
@@ -141,7 +141,7 @@ class ReplicaStore:
 
     # -- a leader's ------------------------------------------------------------------------------
 
-    def mark(self, line_of: LineOf) -> Line:
+    def mark(self, line_of: LineOf) -> Lineage:
         held = self.catalog.held
         if held is None:
             raise Trouble(Failure.GONE, "there is no version here that could be marked")
@@ -154,7 +154,7 @@ class ReplicaStore:
 
     def snapshot(
         self, content: Content, line_of: LineOf, effect: effects.Snapshot
-    ) -> tuple[Line | None, Copies]:
+    ) -> tuple[Lineage | None, Copies]:
         """Of what was live at an instant."""
         held, gap = self.catalog.held, effect.gap
         if held is not None and held.content == content:
@@ -216,7 +216,7 @@ class ReplicaStore:
     def install(self, effect: effects.Install) -> Copies:
         """Raises Trouble."""
         if self.locked:
-            raise Trouble(Failure.LOCKED, "a controllee runs")
+            raise Trouble(Failure.LOCKED, "a scheduler runs")
         line, held, received = effect.line, self.catalog.held, self.catalog.received
         if received is not None and received.line == line:
             wanted = received
@@ -234,10 +234,10 @@ class ReplicaStore:
         self._switch(wanted)
         return saved
 
-    def restore(self, effect: effects.Restore, line_of: LineOf) -> tuple[Line, Copies]:
+    def restore(self, effect: effects.Restore, line_of: LineOf) -> tuple[Lineage, Copies]:
         """That content again, as a newer one: an operator wants it so."""
         if self.locked:
-            raise Trouble(Failure.LOCKED, "a controllee runs")
+            raise Trouble(Failure.LOCKED, "a scheduler runs")
         source, content = effect.source, self.live
         if isinstance(source, Version):
             content = self.serves(source).content

@@ -1,9 +1,9 @@
 """The streams between replication daemons: one of each pair, over the pool's own links.
 
-Law 1: words arrive in order, or the stream ends: both sides are told (PeerDown), in order, too.
-Law 2: a cut holds what it was given (a newer advert replaces an older one) until it heals or the
-       keepalive gives the stream up.
-Law 3: while both daemons live and can reach each other they dial again and again.
+1. Words arrive in order, or the stream ends: both sides are told (PeerDown), in order, too.
+2. A cut holds what it was given (a newer advert replaces an older one) until it heals or the
+   keepalive gives the stream up.
+3. While both daemons live and can reach each other they dial again and again.
 """
 
 from typing import TYPE_CHECKING

@@ -1,7 +1,7 @@
 """The policy's work on files, one piece at a time: replication/driver.py, pretended.
 
-Law 1: each piece is answered exactly once, in the life that asked for it.
-Law 2: what has begun when the process dies is done or not; the next life finds which.
+1. Each piece is answered exactly once, in the life that asked for it.
+2. What has begun when the process dies is done or not; the next life finds which.
 """
 
 from collections.abc import Callable
@@ -40,12 +40,12 @@ class Files:
         faults = self._side.faults
         self._breakable = False
         self._world.counters[f"work: {type(effect).__name__.lower()}"] += 1
-        if isinstance(effect, effects.Look | effects.Snapshot):
+        if isinstance(effect, effects.Scan | effects.Snapshot):
             self._daemon.notice.take()
         match effect:
-            case effects.Look():
+            case effects.Scan():
                 self._does(effect, self._draw(faults.look_ms), lambda: self._look(effect))
-            case effects.Mark():
+            case effects.OpenTerm():
                 self._does(effect, 1, lambda: self._mark(effect))
             case effects.Snapshot():
                 self._snapshot(effect)
@@ -96,16 +96,16 @@ class Files:
 
     # -- pieces ----------------------------------------------------------------------------------
 
-    def _look(self, effect: effects.Look) -> events.Event:
+    def _look(self, effect: effects.Scan) -> events.Event:
         store = self._store
         dirty, missing = store.look()
         if not dirty:
             store.catalog.directory = store.directory
         changed = Millis(self._world.now - store.changed_at)
-        return events.Looked(effect.id, dirty, missing, store.locked, store.is_elsewhere, changed)
+        return events.Scanned(effect.id, dirty, missing, store.locked, store.is_elsewhere, changed)
 
-    def _mark(self, effect: effects.Mark) -> events.Event:
-        return events.Marked(effect.id, self._store.mark(self._next(effect)))
+    def _mark(self, effect: effects.OpenTerm) -> events.Event:
+        return events.TermOpened(effect.id, self._store.mark(self._next(effect)))
 
     def _snapshot(self, effect: effects.Snapshot) -> None:
         """It is what was live at one instant while it was read."""
@@ -169,7 +169,7 @@ class Files:
 
     def _switch(self, effect: effects.Install | effects.Restore, finish: Finish) -> None:
         if self._store.locked:
-            self._does(effect, 1, lambda: _fail(Failure.LOCKED, "a controllee runs"))
+            self._does(effect, 1, lambda: _fail(Failure.LOCKED, "a scheduler runs"))
             return
         self._side.switching = self._daemon.notice.resting = True
 
@@ -189,7 +189,7 @@ class Files:
         line, saved = self._store.restore(effect, self._next(effect))
         return events.Restored(effect.id, line, saved)
 
-    def _next(self, effect: effects.Mark | effects.Snapshot | effects.Restore) -> LineOf:
+    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._store.catalog.number
         return lambda digest, gap: as_break(
             continued(effect.onto, effect.term, digest, number), gap

@@ -1,4 +1,4 @@
-"""The controllee, as far as replication knows it: it writes to its state now and then."""
+"""The scheduler, as far as replication knows it: it writes to its state now and then."""
 
 from typing import TYPE_CHECKING
 
@@ -18,7 +18,7 @@ class Writer:
 
     @property
     def writes(self) -> bool:
-        """Whether a controllee writes these days."""
+        """Whether a scheduler writes these days."""
         return bool(self._side.faults.write_ms[1]) and not self._side.pool.quiet
 
     def tree_started(self, init: "Init") -> None:
@@ -52,7 +52,7 @@ class Writer:
         self.noticed()
 
     def power_lost(self) -> None:
-        """What the controllee has not synced is lost. An installation is always on disk."""
+        """What the scheduler has not synced is lost. An installation is always on disk."""
         side, world = self._side, self._side.pool.world
         store, contents = side.store, side.pool.referees.contents
         recent = world.now - self.wrote_at < UNSYNCED_MS and self.wrote_at >= store.switched_at

@@ -1,7 +1,7 @@
 """State replication beside the election: the real policy, in a pretended daemon on every member.
 
-Law 1: the policy sees its machine's clock, its streams and its files, nothing else.
-Law 2: the replication daemon lives and dies alone; only its store outlives it.
+1. The policy sees its machine's clock, its streams and its files, nothing else.
+2. The replication daemon lives and dies alone; only its store outlives it.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -10,7 +10,7 @@ from hadelect.core.effects import Run
 from hadelect.core.frozen import replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Matter, carry_out
-from hadelect.core.replication.events import Event, Found, HadGone, Reloaded, Tick, Told
+from hadelect.core.replication.events import Event, Found, HadGone, LeaderUpdate, Reloaded, Tick
 from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Replica
@@ -43,7 +43,7 @@ class Pool:
         self.policy = world.core.replication
         self.faults = faults
         self.kind = kind(faults)  # Once all is well.
-        self.quiet = False  # No controllee writes.
+        self.quiet = False  # No scheduler writes.
         self.members = world.machines[world.names[0]].rules.identity.members
         self.referees = ReplicaReferees(self)
         self.streams = ReplicaStreams(world, self.members)
@@ -121,7 +121,7 @@ class Side(Replication):
         self.store.wipe(files=files)
         self.pool.referees.wiped(self.machine.name)
 
-    # -- the controllee --------------------------------------------------------------------------
+    # -- the scheduler --------------------------------------------------------------------------
 
     def lacks_state(self) -> bool:
         return self.store.lacks_state
@@ -171,7 +171,7 @@ class ReplicationDaemon(Sleeper):
         self.state: Any = None
         self._policy = side.pool.policy
         self._serial = 0  # Of the stream to HAD.
-        self._started = False  # HAD says that its controllee was started.
+        self._started = False  # HAD says that its scheduler was started.
 
     @property
     def controllee_may_run(self) -> bool:
@@ -179,7 +179,7 @@ class ReplicationDaemon(Sleeper):
 
     @property
     def before_start(self) -> Replica:
-        """What it reported before its controllee was started; it may not have heard of that yet."""
+        """What it reported before its scheduler was started; it may not have heard of that yet."""
         return self._before_start if self._started else self.replica
 
     # -- events in -------------------------------------------------------------------------------
@@ -227,8 +227,8 @@ class ReplicationDaemon(Sleeper):
             return
         if isinstance(word, HadGone):
             self._serial = 0
-        if isinstance(word, Told):
-            before = self.state.had.told
+        if isinstance(word, LeaderUpdate):
+            before = self.state.had.update
             if before.leader not in {None, self.name, word.leader}:
                 self.side.pool.referees.gave_up(before.term)
             begins = word.started and not self._started

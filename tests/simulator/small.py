@@ -1,7 +1,7 @@
 """A pool small enough to try everything with: whole pool = one hashable value, one event at a time.
 
-Law: an answer of disk or supervisor comes within the step that asked for it; messages wait in
-     `flying` until somebody delivers them.
+An answer of disk or supervisor comes within the step that asked for it; messages wait in
+`flying` until somebody delivers them.
 """
 
 import hashlib
@@ -13,7 +13,8 @@ from hadelect.core.effects import (
     Cancel,
     ChangeTerm,
     Emit,
-    End,
+    EndLeadership,
+    EndRun,
     Extend,
     Persist,
     Quit,
@@ -22,7 +23,6 @@ from hadelect.core.effects import (
     Send,
     SendDatagram,
     Start,
-    Stop,
     carry_out,
 )
 from hadelect.core.events import (
@@ -124,7 +124,7 @@ class Small:
         return self._feed(node, place, Tick(max(due, state.now)))
 
     def boot(self, node: Node, place: int) -> Node:
-        """A daemon starts: its supervisor has verified that nothing of an earlier life runs."""
+        """A daemon starts: no scheduler is left from its last run."""
         life = _Life(self, node, place)
         life.boots()
         return life.node(node)
@@ -267,7 +267,7 @@ class _Life:
     def extend(self, effect: Extend) -> None:
         self._deadline = effect.deadline
 
-    def stop(self, effect: Stop) -> None:
+    def stop(self, effect: EndLeadership) -> None:
         """Verified dead: the secret is revealed, and there is one for the next leadership."""
         self._tree = NO_TERM
         secret = _secret(self._rules.me, self._secret)[0]
@@ -288,7 +288,7 @@ class _Life:
     def emit(self, effect: Emit) -> None:
         """Nobody listens."""
 
-    def end_tree(self, effect: End) -> None:
+    def end_tree(self, effect: EndRun) -> None:
         """Nothing hangs here."""
 
     def run_errand(self, effect: Run) -> None:

@@ -1,9 +1,9 @@
 """The pretended supervisor: docs/developer/supervision.md without Linux.
 
-Law 1: it obeys only a daemon that lives; when the daemon is gone it kills the tree, waits until
-       nothing is left, announces the death to every peer (three times), and starts a daemon.
-Law 2: a term that was announced or stopped on request is released: it never starts again.
-Law 3: a secret leaves it only when nothing is left of the tree of its leadership.
+1. It obeys only a daemon that lives; when the daemon is gone it kills the tree, waits until
+   nothing is left, announces the death to every peer (three times), and starts a daemon.
+2. A term that was announced or stopped on request is released: it never starts again.
+3. A secret leaves it only when nothing is left of the tree of its leadership.
 """
 
 import hashlib
@@ -70,14 +70,14 @@ class Supervisor(Process):
         self._make_ready(self.daemon)
 
     def _make_ready(self, daemon: Daemon) -> None:
-        """Nothing of an earlier life may run when the daemon is told `ready`."""
+        """Nothing from the last run may run when the daemon is told `ready`."""
         if daemon is not self.daemon:
             return
         left = [tree for tree in self.machine.trees if tree.started]
         for tree in left:
-            tree.kill("it is of an earlier life")
+            tree.kill("it is from the last run")
         if left:
-            daemon.told(OrphanStillRunning("NEGOTIATOR of an earlier life cannot be killed"))
+            daemon.told(OrphanStillRunning("NEGOTIATOR from the last run cannot be killed"))
             left[0].when_gone.append(lambda: self.later(1, self._make_ready, daemon))
         else:
             daemon.told(SupervisorReady(hash_of(self._secret)))
@@ -133,7 +133,7 @@ class Supervisor(Process):
             self._tell_over(term, "this term is over")
             return
         if self.machine.treeless:
-            self._tell_ended(term, "there is no init to start it")
+            self._tell_ended(term, "there is no guard process to start it")
             return
         self.term = term
         self._stopping = False

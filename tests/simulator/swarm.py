@@ -205,7 +205,7 @@ def undrain(world: World) -> None:
 
 
 def liveness(world: World, calm_ms: int = CALM_MS) -> None:
-    """One leader, its controllee running, followed by all, within the bound; then calm."""
+    """One leader, its scheduler running, followed by all, within the bound; then calm."""
     start = world.now
     # It may be a witness, whose own rules say nothing of the state.
     slowest = replace(world.referees.slowest, replicates=world.replicas is not None)
@@ -229,7 +229,7 @@ def liveness(world: World, calm_ms: int = CALM_MS) -> None:
 
 
 def converge(world: World) -> None:
-    """Once its controllee rests, all copies are the leader's within the bound."""
+    """Once its scheduler rests, all copies are the leader's within the bound."""
     pool = world.replicas
     if pool is None:
         return

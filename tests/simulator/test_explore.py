@@ -33,13 +33,13 @@ def test_no_order_of_a_few_events_breaks_a_law(pool: str) -> None:
 def test_a_broken_core_is_found_with_the_way_to_it(pool: str) -> None:
     """The voter that forgot its promise elects a second leader: in four events."""
     found = search(pool, DEPTH, 100, Core(boot=forgets))
-    assert found.violation.startswith("two controllees run: cm1, cm2 after 4 events: start > ")
+    assert found.violation.startswith("two schedulers run: cm1, cm2 after 4 events: start > ")
     assert "votes in term 65" in found.violation
 
 
 def deaf(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> Decision:
     decision = member.boot(rules, found, same_boot, now)
-    return replace(decision, state=replace(decision.state, mute_until=Millis(1 << 40)))
+    return replace(decision, state=replace(decision.state, embargo_until=Millis(1 << 40)))
 
 
 def test_a_pool_that_does_not_settle_is_a_finding() -> None:

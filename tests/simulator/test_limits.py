@@ -25,7 +25,7 @@ from tests.simulator.test_silent_streams import LEASE_MS, lose_packet
 from tests.simulator.trace import Script
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
 
-TWO_LEADERS = "could both elect a leader|two controllees run"
+TWO_LEADERS = "could both elect a leader|two schedulers run"
 COULD_TALK = "although they could talk"
 
 
@@ -107,7 +107,7 @@ def test_a_disable_that_is_in_force_is_no_limit() -> None:
     obey(script, "pool 3; run 3s; hold cm1 disable; run 2s; power-off cm1")
     restore_the_hold(script)
     obey(script, "cut cm1; power-on cm1; run 20s")
-    with pytest.raises(BrokenPromise, match="two controllees run"):
+    with pytest.raises(BrokenPromise, match="two schedulers run"):
         script.machine("cm2").supervisor.init.start(65, Millis(10**9))
 
 
@@ -131,7 +131,7 @@ def test_a_hold_that_most_disks_have_forgotten_is_a_limit() -> None:
 def test_a_hold_that_one_disk_has_forgotten_is_no_limit() -> None:
     script = reinstalled("cm2")
     obey(script, "run 20s")
-    with pytest.raises(BrokenPromise, match="two controllees run"):
+    with pytest.raises(BrokenPromise, match="two schedulers run"):
         script.machine("cm2").supervisor.init.start(65, Millis(10**9))
 
 

@@ -12,7 +12,7 @@ ANEW = {"arbitration": ("none", "majority"), "controllee": ("NEGOTIATOR", "SCHED
 
 
 def bad_day(seed: int) -> str:
-    """No link is cut and nobody is frozen: nothing excuses two controllees. What was said if so."""
+    """No link is cut and nobody is frozen: nothing excuses two schedulers. What was said if so."""
     dice = random.Random(seed)
     size = dice.randint(2, 5)
     script = Script()
@@ -43,6 +43,6 @@ def bad_day(seed: int) -> str:
 
 @pytest.mark.parametrize("seed", few_first(range(SEEDS), 8))
 def test_never_two_while_a_pool_is_configured_anew(seed: int) -> None:
-    """In one partition there is one controllee at most, whatever its members are told."""
+    """In one partition there is one scheduler at most, whatever its members are told."""
     told = bad_day(seed)
     assert not told, told

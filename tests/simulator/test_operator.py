@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.core import member
-from hadelect.core.effects import Answer, End
+from hadelect.core.effects import Answer, EndRun
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
 from hadelect.core.state import Decision
@@ -39,7 +39,7 @@ def live_some_days(core):
 def test_a_refusal_that_ends_the_scheduler_is_found():
     def step(rules, state, event, now):
         if isinstance(event, HoldPool) and state.leading:
-            ends = () if event.dry_run else (End(state.term, "a bug"),)
+            ends = () if event.dry_run else (EndRun(state.term, "a bug"),)
             return Decision(replace(state, now=now), (Answer(event.id, False, "no"), *ends))
         return member.step(rules, state, event, now)
 

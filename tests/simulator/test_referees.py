@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.core import member
-from hadelect.core.effects import Persist, Record, Start, Stop
+from hadelect.core.effects import EndLeadership, Persist, Record, Start
 from hadelect.core.events import ControlleeChanged, Event, Received, Tick
 from hadelect.core.frozen import replace
 from hadelect.core.messages import DeathProof
@@ -63,7 +63,7 @@ def test_two_controllees_in_majority() -> None:
     world = settled()
     other = world.machines[Name("cm3")]
     assert other.supervisor is not None
-    with pytest.raises(BrokenPromise, match="two controllees run: cm1 .*, cm3"):
+    with pytest.raises(BrokenPromise, match="two schedulers run: cm1 .*, cm3"):
         other.supervisor.init.start(Term(66), Millis(10**9))
 
 
@@ -167,7 +167,7 @@ def test_a_vote_given_twice() -> None:
 
 
 def test_a_token_that_goes_backwards() -> None:
-    """Safety 4: the controllee is never handed a term below one that was handed out before."""
+    """Safety 4: the scheduler is never handed a term below one that was handed out before."""
     world = settled()
     name, term = leader_tree(world)
     tree = world.machines[name].tree
@@ -216,7 +216,7 @@ def test_a_tree_that_outlives_its_authority() -> None:
     for process in (machine.tree, machine.daemon, machine.supervisor):
         assert process is not None
         process.sigstop()  # All three: this is outside the promise.
-    with pytest.raises(BrokenPromise, match="outlives its authority|two controllees"):
+    with pytest.raises(BrokenPromise, match="outlives its authority|two schedulers"):
         world.run_for(10_000)
 
 
@@ -255,15 +255,15 @@ def test_a_bound_is_derived_from_the_rules() -> None:
 def resigns_of_its_own(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
     decided = member.step(rules, state, event, now)
     if isinstance(event, Tick) and state.role is Role.LEADER and now > state.since + 20_000:
-        stopped = Stop(state.term, kill=True, because="a whim")
+        stopped = EndLeadership(state.term, kill=True, because="a whim")
         return Decision(decided.state, (*decided.effects, stopped))
     return decided
 
 
 def test_a_move_without_a_cause() -> None:
-    """Stability: a leader that stops its controllee on a whim."""
+    """Stability: a leader that stops its scheduler on a whim."""
     world = settled(core=Core(step=resigns_of_its_own))
-    with pytest.raises(BrokenPromise, match="without a cause: the controllee of cm1"):
+    with pytest.raises(BrokenPromise, match="without a cause: the scheduler of cm1"):
         world.run_for(30_000)
 
 
@@ -273,7 +273,7 @@ def restarts_on_a_standbys_death(rules: Rules, state: State, event: Event, now: 
     if state.role is Role.LEADER and peers and not isinstance(event, ControlleeChanged):
         return Decision(
             decided.state,
-            (*decided.effects, Stop(state.term, kill=True, because="a peer is silent")),
+            (*decided.effects, EndLeadership(state.term, kill=True, because="a peer is silent")),
         )
     return decided
 
@@ -299,7 +299,7 @@ def test_a_mute_member_backs_nobody() -> None:
     other.power_off()
     assert world.referees.causes.entries
     world.run_for(5000)
-    assert world.counters["controllees killed at their deadline"]
+    assert world.counters["schedulers killed at their deadline"]
 
 
 def test_a_disk_that_works_again_may_make_a_leader() -> None:

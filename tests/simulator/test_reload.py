@@ -80,7 +80,7 @@ def test_a_voter_that_forgets_its_longer_promise_makes_two() -> None:
         world.run_for(30_000)
 
     shorten(REAL_CORE)
-    with pytest.raises(BrokenPromise, match="two controllees"):
+    with pytest.raises(BrokenPromise, match="two schedulers"):
         shorten(Core(step=short_promises))
 
 
@@ -111,7 +111,7 @@ def test_an_ack_of_an_earlier_leadership_does_not_count() -> None:
 def test_a_rolling_change_moves_nothing(
     old: tuple[int, int, int], new: tuple[int, int, int], mode: Arbitration
 ) -> None:
-    """From any timing to any other, leader first or last: same leader, term and controllee."""
+    """From any timing to any other, leader first or last: same leader, term and scheduler."""
     for order in (1, -1):
         world = pool(REAL_CORE, old, mode)
         trees = [machine.tree for machine in world.machines.values()]

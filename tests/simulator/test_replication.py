@@ -10,7 +10,7 @@ from hadelect.core.replication import policy
 from hadelect.core.replication.effects import Concern, ErrandDone, Install, Save, Snapshot
 from hadelect.core.replication.events import Event, Heard
 from hadelect.core.replication.state import Decision, ReplicationRules, State
-from hadelect.core.versions import BreakCause, Line, Version
+from hadelect.core.versions import BreakCause, Lineage, Version
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,
@@ -45,7 +45,7 @@ def pool_with(
     faults: ReplicaFaults = ReplicaFaults(),  # noqa: B008 - a value
     mode: Arbitration = Arbitration.MAJORITY,
 ) -> Pool:
-    """Members whose controllee writes twice a second; settled."""
+    """Members whose scheduler writes twice a second; settled."""
     rules = replicated(pool_of(size, witnesses, mode), faults)
     world = World(rules, 4, Faults(), Core(replication=decides))
     pool = replicate(world, faults)
@@ -69,7 +69,7 @@ def test_a_day_with_replication_is_one_day() -> None:
 
 
 def test_copies_follow_the_leader() -> None:
-    """What the controllee writes is soon on every member."""
+    """What the scheduler writes is soon on every member."""
     pool = pool_with()
     converge(pool.world)
     assert len({store.live for store in pool.stores.values()}) == 1
@@ -136,9 +136,9 @@ def test_nothing_is_installed_while_a_controllee_runs() -> None:
     pool = pool_with()
     store = pool.stores[CM1]
     assert store.held is not None
-    with pytest.raises(Trouble, match="a controllee runs"):
+    with pytest.raises(Trouble, match="a scheduler runs"):
         store.install(Install(1, store.held))
-    with pytest.raises(BrokenPromise, match="installed under a running controllee"):
+    with pytest.raises(BrokenPromise, match="installed under a running scheduler"):
         pool.referees.replaced(pool.world.machines[CM1], store.live)
 
 
@@ -322,7 +322,7 @@ def test_a_start_after_a_failed_one_has_all_that_the_first_had() -> None:
 
 
 def test_what_an_operator_restored_is_what_a_restart_finds() -> None:
-    """Seed 60169: between two lives of one leadership's controllee."""
+    """Seed 60169: between two lives of one leadership's scheduler."""
     pool = pool_with()
     before, contents = pool.stores[CM1].live, pool.referees.contents
     machine = pool.world.machines[CM1]
@@ -334,7 +334,7 @@ def test_what_an_operator_restored_is_what_a_restart_finds() -> None:
     with pytest.raises(BrokenPromise, match="cm1 starts again on"):
         pool.referees.tree_started(tree, pool.stores[CM1])
     version = Version(tree.term, 99, digest_of(before))
-    pool.referees.restored(CM1, Kept(Line(version), before))
+    pool.referees.restored(CM1, Kept(Lineage(version), before))
     pool.referees.tree_started(tree, pool.stores[CM1])
 
 
@@ -353,7 +353,7 @@ def test_one_place_with_two_digests() -> None:
     pool = pool_with()
     version = Version(Term(64), 1, digest_of(12345))
     with pytest.raises(BrokenPromise, match=r"takes 64\.1 with another content"):
-        pool.referees.taken(CM2, Kept(Line(version), 12345))
+        pool.referees.taken(CM2, Kept(Lineage(version), 12345))
 
 
 def deaf(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
@@ -438,7 +438,7 @@ def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
 
 
 def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
-    """Seed 5451: the leader's controllee is dead, its replication daemon not yet there again."""
+    """Seed 5451: the leader's scheduler is dead, its replication daemon not yet there again."""
     pool = pool_with()
     pool.faults = replace(pool.faults, start_ms=(1_500, 1_500))
     side = pool.sides[CM1]

@@ -125,7 +125,7 @@ class Script:
             self.machine(name).power_off()
 
     def kill(self, words: list[str]) -> None:
-        """`kill MEMBER daemon|supervisor|init|controllee …`."""
+        """`kill MEMBER daemon|supervisor|init|scheduler …`."""
         machine = self.machine(words[0])
         kills = {
             "daemon": machine.kill_daemon,
@@ -207,7 +207,7 @@ class Script:
             self.machine(name).exec_failures = 0
 
     def hang(self, words: list[str]) -> None:
-        """The controllee lives and does nothing."""
+        """The scheduler lives and does nothing."""
         for name in words:
             self.machine(name).controllee_hangs()
 
@@ -242,7 +242,7 @@ class Script:
             accidents.strike(side, {one.__name__: one for one in accidents.ALL}[what])
 
     def no_tree(self, words: list[str]) -> None:
-        """`no-tree MEMBER`: once its controllee has ended no new init can be raised there."""
+        """`no-tree MEMBER`: once its scheduler has ended no new init can be raised there."""
         self.machine(words[0]).treeless = True
 
     def foreign(self, words: list[str]) -> None:
@@ -372,7 +372,7 @@ class Script:
         self.machine(words[0]).command(Retry(self._commands, "slurm.conf is corrected"))
 
     def restart(self, words: list[str]) -> None:
-        """Of the controllee, by an operator."""
+        """Of the scheduler, by an operator."""
         self._commands += 1
         self.machine(words[0]).command(Restart(self._commands, "it has new arguments"))
 

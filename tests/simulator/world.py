@@ -1,9 +1,9 @@
 """The pretend world: virtual time, dice, a log, and what is in it (machines, network, referees).
 
-Law 1: all chance comes from one seed, all order from the queue: same seed, same log, whatever
-       PYTHONHASHSEED says. So nothing here ever iterates a set.
-Law 2: time is whole milliseconds and moves only in `run_until`. Members never see it: they see
-       their machine's CLOCK_BOOTTIME.
+1. All chance comes from one seed, all order from the queue: same seed, same log, whatever
+   PYTHONHASHSEED says. So nothing here ever iterates a set.
+2. Time is whole milliseconds and moves only in `run_until`. Members never see it: they see
+   their machine's CLOCK_BOOTTIME.
 """
 
 import hashlib
@@ -38,7 +38,7 @@ class Core:
     step: Callable[[Rules, State, Event, Millis], Decision] = member.step
     wake_at: Callable[[Rules, State], Millis] = member.wake_at
     replication: Policy = REAL_POLICY
-    replicates: float = 3 / 7  # So many of the days with a small pool keep the controllee's state.
+    replicates: float = 3 / 7  # So many of the days with a small pool keep the scheduler's state.
 
 
 REAL_CORE = Core()

@@ -56,7 +56,7 @@ def remove_cgroup(state_dir: Path) -> None:
 
 
 class Had:
-    """The process under test. Every process of its controllee carries `member` in its environment,
+    """The process under test. Every process of its scheduler carries `member` in its environment,
     so that the host sees which of them live.
     """
 
@@ -200,7 +200,7 @@ class Had:
     # --- the world ---
 
     def living(self) -> list[int]:
-        """Host pids of all living processes of the controllee."""
+        """Host pids of all living processes of the scheduler."""
         mark = f"HADELECT_MEMBER={self.member}".encode()
         return [pid for pid, words in processes("environ") if mark in words and is_alive(pid)]
 

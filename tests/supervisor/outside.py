@@ -1,4 +1,4 @@
-"""A supervisor whose controllee another manager runs: the two, and what the host shows of them."""
+"""A supervisor whose scheduler another manager runs: the two, and what the host shows of them."""
 
 import os
 import subprocess

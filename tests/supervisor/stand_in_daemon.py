@@ -23,7 +23,7 @@ from hadelect.config.model import (
     ErrandSpec,
     ExternalSpec,
 )
-from hadelect.core.effects import Cancel, ChangeTerm, End, Extend, Run, Start, Stop
+from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import Event
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Term
@@ -116,9 +116,11 @@ class StandIn:
             case "keep":  # Extend at 10 Hz.
                 self.task = asyncio.create_task(self.keep(term, order["for_ms"]))
             case "stop":
-                self.client.stop(Stop(term, kill=order["kill"], because="the test says so"))
+                self.client.stop(
+                    EndLeadership(term, kill=order["kill"], because="the test says so")
+                )
             case "end":
-                self.client.end(End(term, "the test says so"))
+                self.client.end(EndRun(term, "the test says so"))
             case "run":
                 errand, cause = (
                     CommandKind(order["errand"]),

@@ -17,7 +17,7 @@ def adjust(had: Had, kind: str = "runs", *, program: bool = False, **changed: ob
 
 @pytest.mark.parametrize("when", ["warm", "running"])
 def test_a_shorter_stop_timeout(had: Had, when: str) -> None:
-    """A controllee that ignores SIGTERM gets SIGKILL after the new time, not the old one."""
+    """A scheduler that ignores SIGTERM gets SIGKILL after the new time, not the old one."""
     kind = "ignores-sigterm"
     had.ready(kind, controllee={"stop_timeout": 600.0})
     if when == "warm":
@@ -67,7 +67,7 @@ def test_another_program(had: Had, when: str) -> None:
 
 
 def test_an_adjustment_that_makes_no_sense_changes_nothing(had: Had) -> None:
-    """It is refused with the reason; the controllee runs on and stops as before."""
+    """It is refused with the reason; the scheduler runs on and stops as before."""
     had.running(controllee={"stop_timeout": 600.0})
     body = {"do": "adjust", "stop_signal": 4711, "stop_timeout_ms": 1, "start_grace_ms": 1}
     had.order("raw", packet=json.dumps(body))

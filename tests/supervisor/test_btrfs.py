@@ -52,7 +52,7 @@ def copied_at_every_write(path: Path, content: bytes) -> None:
 
 
 def test_a_full_disk_stops_no_write(disk: Disk) -> None:
-    """Votes go on, and a controllee can be started again."""
+    """Votes go on, and a scheduler can be started again."""
     state = disk.state
     persisted(state, 1)
     record(state)

@@ -1,4 +1,4 @@
-"""What the controllee is given, how it is stopped, and when it counts as ended."""
+"""What the scheduler is given, how it is stopped, and when it counts as ended."""
 
 import contextlib
 import os
@@ -243,7 +243,7 @@ def test_graceful_stop(had: Had, kind: str) -> None:
 
 
 def test_graceful_stop_of_a_frozen_one(had: Had) -> None:
-    """A controllee frozen by SIGSTOP is woken up to hear its SIGTERM."""
+    """A scheduler frozen by SIGSTOP is woken up to hear its SIGTERM."""
     had.running("stops-itself", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.expect("ControlleeChanged", state="stopped", asked=True)
@@ -311,7 +311,7 @@ def test_last_words(had: Had) -> None:
 
 
 def test_output_flood(had: Had) -> None:
-    """A controllee that writes without end delays neither commands nor its own deadline."""
+    """A scheduler that writes without end delays neither commands nor its own deadline."""
     had.running("floods")
     had.extended(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)  # Nobody reads the flood.

@@ -1,4 +1,4 @@
-"""A controllee that another manager runs: what is asked of that manager and what it does."""
+"""A scheduler that another manager runs: what is asked of that manager and what it does."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""Who guards whom when another manager runs the controllee: whoever of us is killed or frozen."""
+"""Who guards whom when another manager runs the scheduler: whoever of us is killed or frozen."""
 
 import contextlib
 import os

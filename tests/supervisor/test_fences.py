@@ -142,7 +142,7 @@ def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
 @needs_root
 @pytest.mark.parametrize("kind", fence.KINDS)
 def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
-    """An init that told of the controllee's background process, and was frozen then, has not
+    """An init that told of the scheduler's background process, and was frozen then, has not
     acknowledged the extend that came after it: the daemon kills all the same.
     """
     if kind == "cgroup" and not has_cgroup():
@@ -286,7 +286,7 @@ def test_hidden_processes_hide_nothing_of_ours() -> None:
 
 
 def test_both_are_killed(had: Had) -> None:
-    """SIGKILL goes to the init and to the controllee's first process, by a pidfd of each."""
+    """SIGKILL goes to the init and to the scheduler's first process, by a pidfd of each."""
     first = had.running()["pid"]
     held = []
     for path in Path(f"/proc/{had.process.pid}/fdinfo").iterdir():
@@ -325,7 +325,7 @@ def python_of_nobody() -> str:
 @pytest.mark.parametrize("victim", ["daemon", "supervisor"])
 def test_not_root(tmp_path: Path, victim: str) -> None:
     """Who is not root gets a PID namespace all the same, by a user namespace, where the host allows
-    it; a user of its own for the controllee is refused with the remedy.
+    it; a user of its own for the scheduler is refused with the remedy.
     """
     python = python_of_nobody()
     if not python:

@@ -150,7 +150,7 @@ def test_a_program_that_is_never_executed(had: Had) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root: nice values are taken back")
 def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
-    """By all that runs, the controllee too (systemd's Nice=)."""
+    """By all that runs, the scheduler too (systemd's Nice=)."""
     os.setpriority(os.PRIO_PROCESS, 0, 1)  # More would starve it on a busy machine.
     try:
         had = Had(tmp_path / "state")

@@ -1,4 +1,4 @@
-"""The lock of a controllee on replicated state, as whoever would install another sees it."""
+"""The lock of a scheduler on replicated state, as whoever would install another sees it."""
 
 import fcntl
 import signal
@@ -54,7 +54,7 @@ def installing(had: Had) -> Iterator[None]:
 
 
 def test_held_while_it_runs(had: Had) -> None:
-    """From the start until its end is verified; a warm init holds nothing, a controllee has no
+    """From the start until its end is verified; a warm init holds nothing, a scheduler has no
     descriptor of it.
     """
     had.ready(replicates=True)

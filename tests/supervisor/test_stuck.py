@@ -45,7 +45,7 @@ def test_said_once(stuck: Had) -> None:
     for _ in range(20):
         stuck.order("extend", term=1, for_ms=30_000)
     told = 1
-    stuck.expect("output", line="extend refused: its tree is being killed")
+    stuck.expect("output", line="extend refused: it is being killed")
     stuck.order("start", term=65, for_ms=30_000)
     while (line := stuck.expect("output")["line"]).startswith("extend refused: "):
         told += 1

@@ -1,4 +1,4 @@
-"""The controllee's first process waits in the init, forked ahead of need, for the word to exec."""
+"""The scheduler's first process waits in the init, forked ahead of need, for the word to exec."""
 
 import os
 import signal
@@ -44,7 +44,7 @@ def spec(argv: list[str], state_dir: Path) -> Spec:
 
 
 def test_it_becomes_the_controllee(had: Had) -> None:
-    """Before the start nothing of the controllee lives; at the start what waits becomes it."""
+    """Before the start nothing of the scheduler lives; at the start what waits becomes it."""
     had.ready()
     warm = waits(had)
     assert not had.living()
@@ -65,7 +65,7 @@ def test_killed_while_it_waits(had: Had) -> None:
 
 
 def test_signals_while_it_waits(had: Had) -> None:
-    """A service manager's signals to the whole group do not end it; the controllee hears them."""
+    """A service manager's signals to the whole group do not end it; the scheduler hears them."""
     had.ready()
     warm = waits(had)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):

@@ -1,4 +1,4 @@
-"""Whatever the controllee did to itself, and whoever of us is killed: its whole tree dies."""
+"""Whatever the scheduler did to itself, and whoever of us is killed: its whole tree dies."""
 
 import contextlib
 import hashlib
@@ -18,7 +18,7 @@ TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 
 # left to do so, and one kind in all other cases: who kills does not know what a tree did to itself.
 every_tree = pytest.mark.parametrize("kind", TREES)
 one_tree_first = pytest.mark.parametrize("kind", few_first(TREES, 1))
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the controllee changes uid")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the scheduler changes uid")
 
 
 def raised(had: Had, kind: str) -> str:

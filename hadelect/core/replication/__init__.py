@@ -1,1 +1,1 @@
-"""The policy of the replication daemon: pure decisions about the controllee's state."""
+"""The policy of the replication daemon: pure decisions about the scheduler's state."""

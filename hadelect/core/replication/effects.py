@@ -12,7 +12,7 @@ from typing import Any, Protocol, assert_never
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import BreakCause, End, Line, Replica, Version
+from hadelect.core.versions import BreakCause, Lineage, Replica, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---
@@ -41,7 +41,7 @@ class Save:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Scan:
     """Compare the live files with `held`, by stat(). Looked answers."""
 
     id: int
@@ -50,14 +50,14 @@ class Look:
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class OpenTerm:
     """Make a new version with the content of the one held; no file is read: `continued(onto, …)`.
 
     A leader does this first, so that its line differs from all others. Marked answers.
     """
 
     id: int
-    onto: Line | None
+    onto: Lineage | None
     term: Term
 
 
@@ -71,13 +71,13 @@ class Snapshot:
     """
 
     id: int
-    onto: Line | None
+    onto: Lineage | None
     term: Term
     full: bool  # Read all files, not only those with reported writes.
     empty: bool = False  # An operator has accepted an empty state.
     gap: BreakCause | None = None
     unsaved: bool = False  # An operator allows it to go on if there is no room to save.
-    last: bool = False  # Full and without a gap, and the next controllee waits for it.
+    last: bool = False  # Full and without a gap, and the next scheduler waits for it.
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,18 +86,18 @@ class Fetch:
 
     id: int
     source: Name
-    line: Line
+    line: Lineage
 
 
 @dataclass(frozen=True, slots=True)
 class Install:
     """Switch the live files to a fetched version, or to `held` as a repair. Installed answers.
 
-    It takes the lock, so that no controllee starts meanwhile, and fails with LOCKED if one runs.
+    It takes the lock, so that no scheduler starts meanwhile, and fails with LOCKED if one runs.
     """
 
     id: int
-    line: Line
+    line: Lineage
     save_live: Save | None = None  # Unless they have nothing that `line` or a saved `held` lacks.
     save_held: Save | None = None
     unsaved: bool = False  # As in Snapshot.
@@ -111,7 +111,7 @@ class Restore:
 
     id: int
     source: Version | str | None  # As in AskRestore.
-    onto: Line | None
+    onto: Lineage | None
     term: Term
     unsaved: bool = False  # As in Snapshot.
 
@@ -127,7 +127,7 @@ class Cancel:
     id: int
 
 
-Work = Look | Mark | Snapshot | Fetch | Install | Restore
+Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
 
 # --- Messages ---
 
@@ -188,7 +188,7 @@ class Note:
     age_ms: Millis  # How long ago all of the leader's state was in what we hold.
     others: Term = NO_TERM
     lag: LagRecord | None = None  # On a clock that shows 0 now, …
-    lag_of: End | None = None  # … about this version.
+    lag_of: TermEnd | None = None  # … about this version.
 
 
 class Matter(Enum):
@@ -200,8 +200,8 @@ class Matter(Enum):
     PREPARED = "prepared"
     FLUSHED = "flushed"
     CONFLICT = "conflict"  # Something was saved before it was replaced.
-    LOSS = "loss"  # A controllee starts without a version that is known of.
-    REFUSED = "refused"  # A start of the controllee was refused.
+    LOSS = "loss"  # A scheduler starts without a version that is known of.
+    REFUSED = "refused"  # A start of the scheduler was refused.
     FAILED = "failed"  # A piece of work.
     OPERATOR = "operator"
 
@@ -249,7 +249,7 @@ class ReplicationEffectHandler(Protocol):
 def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> None:
     for effect in effects:
         match effect:
-            case Look() | Mark() | Snapshot() | Fetch() | Install() | Restore():
+            case Scan() | OpenTerm() | Snapshot() | Fetch() | Install() | Restore():
                 handler.begin(effect)
             case Cancel():
                 handler.cancel(effect)

@@ -1,14 +1,14 @@
 """The events of a replication daemon, and the advert that these daemons send each other.
 
-Law: messages carry ages, never instants, so the clocks of two hosts are never compared. `sent_at`
-     is compared only with earlier values of the same sender, to see how late an advert is.
+Messages carry ages, never instants, so the clocks of two hosts are never compared. `sent_at`
+is compared only with earlier values of the same sender, to see how late an advert is.
 """
 
 from enum import Enum
 
 from hadelect.core.frozen import dataclass
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import End, Line, Version
+from hadelect.core.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
@@ -21,7 +21,7 @@ class Advert:
     It is the heartbeat, announces a new version, and confirms that one is installed.
     """
 
-    line: Line | None = None  # The version that it holds and serves.
+    line: Lineage | None = None  # The version that it holds and serves.
     known: Version | None = None  # The newest it ever heard of.
     leads: Term = NO_TERM  # The term that its member leads, if it does.
     sure: bool = False  # It has looked at its files, and nothing newer than `line` is in them.
@@ -45,8 +45,9 @@ class Advert:
 
 # --- Everything that can happen to a replication daemon ---
 #
-# Three sources: the local HAD (Told, HadGone, Prepare, Flush, Unwanted), the other replication
-# daemons (PeerUp, PeerDown, Heard), and the work on files that the effects ask for. Work is done
+# Three sources: the local HAD (LeaderUpdate, HadGone, Prepare, Flush, Unwanted), the other
+# replication daemons (PeerUp, PeerDown, Heard), and the work on files that the effects ask for.
+# Work is done
 # one piece at a time; each piece is answered exactly once, with the `id` of its effect: by the
 # event that its effect names, or by Failed.
 
@@ -60,16 +61,16 @@ class Tick:
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class LeaderUpdate:
     """HAD names the leader: on every change, and when it connects."""
 
     leader: Name | None
     term: Term = NO_TERM  # On a leader: the term that its versions carry.
     leads: bool = False  # This member leads `term` …
-    started: bool = False  # … and its controllee was started on the live files.
+    started: bool = False  # … and its scheduler was started on the live files.
     stopped: bool = False  # It has ended since, and does not start again at once.
     since: Millis | None = None  # When the leadership began, on this machine's clock.
-    leaving: bool = False  # It resigns: a Flush will follow when the controllee has ended.
+    leaving: bool = False  # It resigns: a Flush will follow when the scheduler has ended.
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,7 @@ class HadGone:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Prepare the live files for a controllee of this term. ErrandDone answers."""
+    """Prepare the live files for a scheduler of this term. ErrandDone answers."""
 
     id: int
     term: Term
@@ -89,7 +90,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True)
 class Flush:
-    """The controllee has ended; copy its last writes to the successor. ErrandDone answers."""
+    """The scheduler has ended; copy its last writes to the successor. ErrandDone answers."""
 
     id: int
     term: Term
@@ -178,24 +179,24 @@ class Saved:
 
 
 @dataclass(frozen=True, slots=True)
-class Looked:
+class Scanned:
     """Answers Look: the live files against `held`, exactly."""
 
     id: int
     dirty: bool = False  # They differ from `held` (with nothing held: something is there).
     missing: str = ""  # A message if the state or a root is missing or empty, unlike `held`.
-    in_use: bool = False  # A controllee held the lock.
+    in_use: bool = False  # A scheduler held the lock.
     other_directory: bool = False  # They differ, and are not in the directory where `held` was.
     # After Look.dated: how long ago the last change was made, if they differ.
     changed_ms: Millis = Millis(0)
 
 
 @dataclass(frozen=True, slots=True)
-class Marked:
+class TermOpened:
     """Answers Mark: durable."""
 
     id: int
-    line: Line
+    line: Lineage
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,8 +204,8 @@ class Snapped:
     """Answers Snapshot: durable, and served from now on. None: nothing had changed."""
 
     id: int
-    line: Line | None
-    in_use: bool = False  # A controllee held the lock when the snapshot began.
+    line: Lineage | None
+    in_use: bool = False  # A scheduler held the lock when the snapshot began.
     saved: tuple[Saved, ...] = ()
 
 
@@ -235,7 +236,7 @@ class Restored:
     """Answers Restore: the live files have the wanted content, and it is a new version."""
 
     id: int
-    line: Line
+    line: Lineage
     saved: tuple[Saved, ...] = ()
 
 
@@ -244,7 +245,7 @@ class Failure(Enum):
 
     UNSTABLE = "unstable"  # The files change faster than they can be read.
     EMPTY = "empty"  # Nothing is there, or a root is missing, where something was held.
-    LOCKED = "locked"  # A controllee runs on the live files.
+    LOCKED = "locked"  # A scheduler runs on the live files.
     GONE = "gone"  # The source does not keep that version any more.
     PEER = "peer"  # The source does not answer, or sent invalid data.
     DISK = "disk"  # This machine: no space, read-only, an I/O error.
@@ -297,23 +298,23 @@ class Reloaded:
 class Found:
     """For `boot`: what the store had when it was opened (an interrupted install was ended)."""
 
-    held: Line | None = None
+    held: Lineage | None = None
     known: Version | None = None
     age_ms: Millis = UNKNOWN_MS  # As last noted (Note), and the time since then.
     others: Term = NO_TERM  # As last noted.
-    received: Line | None = None  # Whole on this disk, and not installed.
+    received: Lineage | None = None  # Whole on this disk, and not installed.
     store: int = 0  # The number of this store, as lines name it.
     lag: LagRecord | None = None  # As last noted, on a clock that shows 0 now, …
-    lag_of: End | None = None  # … about this version.
+    lag_of: TermEnd | None = None  # … about this version.
     provenance: Provenance | None = None  # None: an earlier release has used the store last.
     provenance_ms: Millis = UNKNOWN_MS  # How long ago it was written.
     rebooted: bool = False  # It was written in another boot.
-    in_use: bool = False  # A controllee holds the lock.
+    in_use: bool = False  # A scheduler holds the lock.
 
 
 Event = (
     Tick
-    | Told
+    | LeaderUpdate
     | HadGone
     | Prepare
     | Flush
@@ -325,8 +326,8 @@ Event = (
     | Checked
     | SharesFiles
     | Warned
-    | Looked
-    | Marked
+    | Scanned
+    | TermOpened
     | Snapped
     | Fetching
     | Fetched

@@ -1,4 +1,4 @@
-"""What HAD asks of the state: Prepare before a controllee starts, Flush after the last one."""
+"""What HAD asks of the state: Prepare before a scheduler starts, Flush after the last one."""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines, provenance, terms, work
@@ -36,7 +36,7 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     terms.on_led(rules, state, asked.after)
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
-    if state.writes:  # Its controllee ended, or found nothing to start on.
+    if state.writes:  # Its scheduler ended, or found nothing to start on.
         state.live = replace(state.live, looked=False)
     state.peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
     state.had = replace(state.had, preparing=preparing)
@@ -241,7 +241,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, preparing: Preparing, 
 
 def start_unrepaired(state: Draft) -> str:
     """The start is on files that do not continue the held version. Returns what people are told."""
-    term = state.had.told.term
+    term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"
         because = f"started on nothing ({state.live.missing}), accepted: {why}"
@@ -273,7 +273,7 @@ def refuse_prepare(state: Draft, preparing: Preparing, because: str) -> None:
 
 def on_flush(state: Draft, asked: Flush) -> None:
     # HAD asks again if we were restarted, and its leadership may have a new term by then.
-    term = state.had.told.term if state.writes else asked.term
+    term = state.had.update.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
     state.had = replace(state.had, flushing=flushing)
     state.job = replace(state.job, again_at=state.now)

@@ -25,7 +25,7 @@ from hadelect.core.replication.records import (
     with_match,
 )
 from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import End, Line, continues, newer, within
+from hadelect.core.versions import Lineage, TermEnd, continues, newer, within
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32
@@ -93,7 +93,7 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
 
 def follows_idle_leader(state: State) -> bool:
     """Whether the leader has just found its files unchanged, and we hold the same version."""
-    leader = state.had.told.leader
+    leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
     advert = peer.advert if peer else None
     if advert is None or not advert.clean or advert.line != state.held:
@@ -108,7 +108,7 @@ def age_ms(state: State) -> Millis:
     return bounded(state.now - current_as_of(state))
 
 
-def parted_ms(rules: ReplicationRules, state: State, line: Line) -> Millis:
+def parted_ms(rules: ReplicationRules, state: State, line: Lineage) -> Millis:
     """How long ago a version that `line` contains last had all of our state."""
     ends = (*line.ends, line.end)
     times = [
@@ -121,7 +121,7 @@ def parted_ms(rules: ReplicationRules, state: State, line: Line) -> Millis:
     return bounded(state.now - max(times, default=LONG_AGO))
 
 
-def is_on_the_way(version: End, ends: tuple[End, ...]) -> bool:
+def is_on_the_way(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
     return any(within(version, end) for end in ends)
 
 
@@ -154,14 +154,16 @@ def without_times(record: LagRecord) -> LagRecord:
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
     """Call it before the provenance changes: the files may have old writes that `held` lacks."""
-    told = state.had.told
-    at = told.since or LONG_AGO  # A new run may find a controllee that has run since then.
+    update = state.had.update
+    at = update.since or LONG_AGO  # A new run may find a scheduler that has run since then.
     if state.clean and state.provenance.phase is not Phase.RUNNING:
         at = max(at, state.live.checked_at)
     elif provenance.are_ours(state):
         at = state.lag.match(rules.me).copied_until
-    mine = replace(state.lag.match(rules.me), led=told.term, copied_until=at)
-    state.lag = with_match(LagRecord(Confirmation(at, told.term), matches=state.lag.matches), mine)
+    mine = replace(state.lag.match(rules.me), led=update.term, copied_until=at)
+    state.lag = with_match(
+        LagRecord(Confirmation(at, update.term), matches=state.lag.matches), mine
+    )
 
 
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
@@ -183,7 +185,7 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
     state.lag = with_match(record, old.match(rules.me))
 
 
-def on_restored(rules: ReplicationRules, state: Draft, line: Line) -> None:
+def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
     """An operator has made this version the state."""
     term = line.version.term
     on_break_taken(rules, state)
@@ -210,7 +212,7 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
     state.claims = (*others, claim)[-CLAIMS_KEPT:]
 
 
-def claim_of(state: State, peer: Peer, advert: Advert, line: Line, sent_at: Millis) -> Claim:
+def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: Millis) -> Claim:
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
         return Claim(peer.name, line, current_at, current_at, advert.leads, leads=True)
@@ -223,13 +225,13 @@ def claim_of(state: State, peer: Peer, advert: Advert, line: Line, sent_at: Mill
 
 def led_after(state: State, advert: Advert) -> bool:
     """Whether a member led after that peer. Terms in which we started nothing do not count."""
-    ours, told = state.terms, state.had.told
-    unstarted = (told.term if told.leads and not told.started else 0, ours.without_start)
-    led = (ours.highest_foreign, ours.rumoured, ours.highest_own, advert.others)
+    ours, update = state.terms, state.had.update
+    unstarted = (update.term if update.leads and not update.started else 0, ours.without_start)
+    led = (ours.highest_foreign, ours.own_term_reported_by_peer, ours.highest_own, advert.others)
     return any(term > advert.wrote and term not in unstarted for term in led)
 
 
-def is_held(state: State, line: Line) -> bool:
+def is_held(state: State, line: Lineage) -> bool:
     """Whether the held version has all of `line`. After a break it may have nothing of it."""
     return state.held is not None and continues(state.held, line)
 

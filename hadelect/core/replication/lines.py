@@ -1,18 +1,18 @@
 """Lines of versions: which one is the newest, which members have it, and how ours continues it.
 
-Law 1: the newest line wins by its place (term, then sequence), never by the member that has it.
-Law 2: only a peer whose stream is up and that was heard lately counts as reachable.
+1. The newest line wins by its place (term, then sequence), never by the member that has it.
+2. Only a peer whose stream is up and that was heard lately counts as reachable.
 """
 
 from collections.abc import Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import ENDS_KEPT, Line, Version, conflicting, newer
+from hadelect.core.versions import ENDS_KEPT, Lineage, Version, conflicting, newer
 from hadelect.core.vocabulary import NO_TERM, Name, Term
 
 
-def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Line | None]]:
+def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
     """The reachable peers, each with its line."""
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
@@ -33,7 +33,7 @@ def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str]
 
 def best(
     rules: ReplicationRules, state: State, without: tuple[Name, ...] = ()
-) -> tuple[Line | None, Peer | None]:
+) -> tuple[Lineage | None, Peer | None]:
     """The newest reachable line and the peer to fetch it from, preferably a leader.
 
     The peer is None if we hold that line intact.
@@ -70,10 +70,14 @@ def has_heard_all(rules: ReplicationRules, state: State) -> bool:
 def last_term(state: State) -> Term:
     """The highest term of which we know that it had a leader or a version; `known` covers ours."""
     terms = state.terms
-    return max(terms.highest_foreign, terms.rumoured, state.known.term if state.known else NO_TERM)
+    return max(
+        terms.highest_foreign,
+        terms.own_term_reported_by_peer,
+        state.known.term if state.known else NO_TERM,
+    )
 
 
-def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line | None:
+def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
     """The line that the next version of this term continues; almost always the held one.
 
     If our store was lost during a leadership, it is the peers' line of that term, so that no
@@ -90,13 +94,13 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Line 
     known = state.known
     if known is not None and known.term == term and newer(known, line.version if line else None):
         same = line is not None and line.version.term == term
-        line = replace(line, version=known) if line and same else Line(known)
+        line = replace(line, version=known) if line and same else Lineage(known)
     if held is None or line is None or line.version == held.version:
         return line
     if held.version.term == term:
         return replace(held, version=line.version)
     # The live files continue `held`; only the number comes from the peers' line.
-    return Line(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store, held.last_break)
+    return Lineage(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store, held.last_break)
 
 
 def may_write(state: State, term: Term) -> bool:

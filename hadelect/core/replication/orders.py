@@ -12,7 +12,7 @@ STOP = "stop the HADs of all members (leave the replication daemons), then repea
 
 def on_accept(state: Draft, asked: Accept) -> None:
     if state.role is Role.WRITING and not asked.unsaved:
-        words = "consent applies only to a start, but a controllee runs here"
+        words = "consent applies only to a start, but a scheduler runs here"
         state.do(Answer(asked.id, ok=False, text=words + had_requests.how_to_go_on(state)))
         return
     old = state.consent
@@ -46,14 +46,14 @@ def restore_refusal(state: State) -> str:
     if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.role is Role.WRITING:
-        return f"the controllee runs on these files: {STOP}"
+        return f"the scheduler runs on these files: {STOP}"
     return f"another member leads: {STOP}" if state.leadership.exists and not state.leads else ""
 
 
 def drop_waiting_restore(state: Draft) -> None:
-    """Fail a restore that has not begun: later it would undo the controllee's writes."""
+    """Fail a restore that has not begun: later it would undo the scheduler's writes."""
     if state.restoring is not None and not isinstance(state.job.work, Restore):
-        on_restore_failed(state, "a controllee was started before it could begin")
+        on_restore_failed(state, "a scheduler was started before it could begin")
 
 
 def check_waiting_restore(state: Draft) -> None:
@@ -73,7 +73,7 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     state.warn(Matter.OPERATOR, words, version)
     state.do(Answer(asked.id, ok=True, text=words))
     state.restoring, state.received = None, None
-    if state.role is Role.WRITING:  # The controllee has started since.
+    if state.role is Role.WRITING:  # The scheduler has started since.
         state.provenance = replace(state.provenance, gap=None)
     else:
         state.provenance = Provenance(version.term, Phase.ENDED)

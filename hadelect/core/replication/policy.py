@@ -6,7 +6,7 @@ explained in hadelect/replication/__init__.py.
 
 1. Only what our own scheduler wrote continues the state (provenance.py). A leader takes versions,
    one at a time, under its own term; the same member makes a version of the last writes.
-2. A copy is replaced only by a newer line, and only while no controllee may run on it (the lock).
+2. A copy is replaced only by a newer line, and only while no scheduler may run on it (the lock).
    What the newer line does not continue is saved first (saving.py).
 3. A new leader starts on the newest reachable line (had_requests.py). It needs an operator's
    consent to lose more than REPLICATION_MAX_LAG (lag.py), or to start without a state that once
@@ -43,17 +43,17 @@ from hadelect.core.replication.events import (
     HadGone,
     Heard,
     Installed,
-    Looked,
-    Marked,
+    LeaderUpdate,
     PeerDown,
     PeerUp,
     Prepare,
     Reloaded,
     Restored,
+    Scanned,
     SharesFiles,
     Snapped,
+    TermOpened,
     Tick,
-    Told,
     Unwanted,
     Warned,
 )
@@ -133,9 +133,9 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
             on_changed(state, event)
         case Fetching():
             state.job = replace(state.job, percent=event.percent)
-        case Looked() | Marked() | Snapped() | Fetched() | Installed() | Restored() | Failed():
+        case Scanned() | TermOpened() | Snapped() | Fetched() | Installed() | Restored() | Failed():
             results.on_result(rules, state, event)
-        case Told() | HadGone() | Prepare() | Flush() | Unwanted():
+        case LeaderUpdate() | HadGone() | Prepare() | Flush() | Unwanted():
             on_word_of_had(rules, state, event)
         case PeerUp() | PeerDown():
             on_stream_changed(state, event)
@@ -166,23 +166,25 @@ def on_set_up_changed(
             assert_never(event)
 
 
-# --- What HAD says: who leads, and whether its controllee runs ---
+# --- What HAD says: who leads, and whether its scheduler runs ---
 
 
 def on_word_of_had(
-    rules: ReplicationRules, state: Draft, event: Told | HadGone | Prepare | Flush | Unwanted
+    rules: ReplicationRules,
+    state: Draft,
+    event: LeaderUpdate | HadGone | Prepare | Flush | Unwanted,
 ) -> None:
     had = state.had
     match event:
-        case Told():
+        case LeaderUpdate():
             # HAD reports every change in order, so it would have reported a start before the end.
             if state.leads and not state.writes and not event.leads:
-                state.terms = replace(state.terms, without_start=had.told.term)
-            on_told(rules, state, event)
+                state.terms = replace(state.terms, without_start=had.update.term)
+            on_leader_update(rules, state, event)
         case HadGone():
             named = had.named if state.leads else NO_TERM
             state.had = replace(had, preparing=None, flushing=None, named=named)
-            on_told(rules, state, Told(None))
+            on_leader_update(rules, state, LeaderUpdate(None))
             until = Millis(state.now + rules.young_ms)
             state.had = replace(state.had, named=NO_TERM, away_until=until)
         case Prepare():
@@ -197,41 +199,47 @@ def on_word_of_had(
             assert_never(event)
 
 
-def on_told(rules: ReplicationRules, state: Draft, told: Told) -> None:
+def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate) -> None:
     before, wrote = state.had, state.writes
-    same = told.leads and told.term == before.told.term
+    same = update.leads and update.term == before.update.term
     state.had = replace(
         before,
-        told=told,
-        named=told.term if told.leader and (told.started or not told.leads) else before.named,
+        update=update,
+        named=update.term
+        if update.leader and (update.started or not update.leads)
+        else before.named,
         away_until=LONG_AGO,
         flushed=before.flushed and same,
         refused=before.refused if same else "",
     )
-    if told.leads and told.term > state.terms.highest_own:
-        state.terms = replace(state.terms, highest_own=told.term)
+    if update.leads and update.term > state.terms.highest_own:
+        state.terms = replace(state.terms, highest_own=update.term)
     terms.update_leadership(state)
-    terms.on_led(rules, state, told.term)
+    terms.on_led(rules, state, update.term)
     if state.writes and not (wrote and same):
         on_leadership_began(rules, state)
-    elif state.writes and before.told.stopped and not told.stopped and not state.had.flushed:
+    elif state.writes and before.update.stopped and not update.stopped and not state.had.flushed:
         on_controllee_started(state)
-    if wrote and not before.flushed and (not state.writes or told.stopped > before.told.stopped):
+    if (
+        wrote
+        and not before.flushed
+        and (not state.writes or update.stopped > before.update.stopped)
+    ):
         on_controllee_ended(state)
     if wrote and not state.writes:
-        words = f"takes no more versions under term {before.told.term}"
+        words = f"takes no more versions under term {before.update.term}"
         state.tell(Matter.ROLE, words, state.version)
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Its controllee was started, or goes on under a new term; or this run has just heard of it."""
-    had, term = state.had, state.had.told.term
+    """Its scheduler was started, or goes on under a new term; or this run has just heard of it."""
+    had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
-    preparing = had.preparing if had.told.stopped else None  # HAD still waits for the answer.
+    preparing = had.preparing if had.update.stopped else None  # HAD still waits for the answer.
     state.had = replace(had, flushing=flushing, given_up=None, preparing=preparing, refused="")
     lag.on_started(rules, state)
-    if had.told.stopped and state.provenance.phase is not Phase.COPY:
+    if had.update.stopped and state.provenance.phase is not Phase.COPY:
         state.provenance = replace(state.provenance, term=term)
     else:
         on_controllee_started(state)
@@ -274,7 +282,7 @@ def on_controllee_ended(state: Draft) -> None:
 
 
 def on_changed(state: Draft, event: Changed) -> None:
-    """Where no controllee runs the files should not change: compare them fully before any start."""
+    """Where no scheduler runs the files should not change: compare them fully before any start."""
     live = state.live
     looked = live.looked and state.role is Role.WRITING
     due = live.due or event.settled

@@ -12,10 +12,10 @@ A start leads to RUNNING from every phase, and another member's version to COPY.
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lines
-from hadelect.core.replication.events import UNKNOWN_MS, Found, Looked
+from hadelect.core.replication.events import UNKNOWN_MS, Found, Scanned
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import BreakCause, Line, newer
+from hadelect.core.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # After a power cut, a version wins over the files if they were written at most so much later. The
@@ -72,7 +72,7 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     return record
 
 
-def from_catalog(rules: ReplicationRules, held: Line | None, store: int) -> Provenance:
+def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
     """Without a record, our scheduler may have run on the files if we took the held version.
 
     The store number decides: in an earlier HAD_LIST that term may have been another member's.
@@ -95,17 +95,17 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
 
 
 def on_started(state: Draft) -> None:
-    """Our controllee runs on the live files, so they are the state from now on."""
+    """Our scheduler runs on the live files, so they are the state from now on."""
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
         gap = BreakCause.EMPTY_START
-    elif state.shares_with:  # Another member's controllee has written to them.
+    elif state.shares_with:  # Another member's scheduler has written to them.
         gap = BreakCause.ADOPTED
     elif state.live.other_directory:
         gap = BreakCause.OTHER_DIRECTORY
     elif gap is None and have_vanished(state):
         gap = BreakCause.VANISHED
-    state.provenance = Provenance(state.had.told.term, Phase.RUNNING, gap)
+    state.provenance = Provenance(state.had.update.term, Phase.RUNNING, gap)
     state.live = replace(state.live, other_directory=False, cut_before=None)
 
 
@@ -116,16 +116,16 @@ def have_vanished(state: State) -> bool:
     before HAD says that the scheduler still runs, and gives up the writes of this very term.
     """
     phase = state.provenance.phase
-    gave_up = phase is Phase.COPY and state.terms.highest_foreign == state.had.told.term
+    gave_up = phase is Phase.COPY and state.terms.highest_foreign == state.had.update.term
     return bool(state.live.missing) or phase is Phase.REPLACED or (gave_up and not state.clean)
 
 
-def on_looked(state: Draft, event: Looked) -> None:
+def on_scanned(state: Draft, event: Scanned) -> None:
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
         on_copy_looked(state, event)
     elif event.other_directory:
-        if state.role is Role.WRITING:  # The controllee writes there, too.
+        if state.role is Role.WRITING:  # The scheduler writes there, too.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
     elif event.missing and not is_emptied_by_cut(state, event):
         on_missing(state)
@@ -137,7 +137,7 @@ def on_looked(state: Draft, event: Looked) -> None:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
 
 
-def on_copy_looked(state: Draft, event: Looked) -> None:
+def on_copy_looked(state: Draft, event: Scanned) -> None:
     """A changed copy is repaired before a start, unless it changes after that last check."""
     if event.in_use:
         return
@@ -145,7 +145,7 @@ def on_copy_looked(state: Draft, event: Looked) -> None:
     state.provenance = replace(state.provenance, gap=BreakCause.EDITED if edited else None)
 
 
-def is_emptied_by_cut(state: State, event: Looked) -> bool:
+def is_emptied_by_cut(state: State, event: Scanned) -> bool:
     """A power cut can empty a state of few files. If no file is left, no time tells who did it."""
     cut = state.live.cut_before
     if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
@@ -198,18 +198,18 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
 
 
 def on_snapshot_failed(state: Draft) -> None:
-    """From now on we cannot tell the last writes of our ended controllee from anybody else's."""
+    """From now on we cannot tell the last writes of our ended scheduler from anybody else's."""
     record = state.provenance
     if record.phase is Phase.RUNNING and state.role is not Role.WRITING:
         state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
 
 
-def on_installed(state: Draft, line: Line) -> None:
+def on_installed(state: Draft, line: Lineage) -> None:
     """`line` has replaced the live files; `held` is still the version before."""
     record = state.provenance
-    if state.writes:  # A repair, or the controllee has started since.
+    if state.writes:  # A repair, or the scheduler has started since.
         phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED
-        state.provenance = Provenance(state.had.told.term, phase)
+        state.provenance = Provenance(state.had.update.term, phase)
     elif line != state.held or record.phase is Phase.COPY:
         state.provenance = Provenance()
     elif record.phase is Phase.RUNNING:

@@ -7,7 +7,7 @@ is written in the background, because an older one only makes the lag longer.
 from enum import Enum
 
 from hadelect.core.frozen import dataclass, replace
-from hadelect.core.versions import BreakCause, End
+from hadelect.core.versions import BreakCause, TermEnd
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 LONG_AGO = Millis(-(10**12))
@@ -57,7 +57,7 @@ class Match:
     name: Name
     led: Term = NO_TERM  # The last term that it led, as far as we know.
     copied_until: Millis = LONG_AGO  # The held version has all that the member had at this time.
-    holds: End | None = None  # The last version of our line that it was seen to hold, …
+    holds: TermEnd | None = None  # The last version of our line that it was seen to hold, …
     current_until: Millis = LONG_AGO  # … and when that one last had all of our line.
 
 

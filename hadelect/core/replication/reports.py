@@ -54,7 +54,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     return Advert(
         line=state.held,
         known=state.known,
-        leads=state.had.told.term if state.writes else NO_TERM,
+        leads=state.had.update.term if state.writes else NO_TERM,
         sure=sure,
         others=state.terms.highest_foreign,
         wrote=provenance.complete_term(state) if complete else NO_TERM,
@@ -73,7 +73,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         ready,
         lag.lag_ms(rules, state),
         problem,
-        led=state.had.told.term,
+        led=state.had.update.term,
         unreachable=lines.unreachable(rules, state),
         warnings=tuple([text for one in state.warned for text in one.texts]),
         fetched_percent=state.job.percent,
@@ -96,7 +96,7 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Whether a controllee could start here now, and the problem to show, if any."""
+    """Whether a scheduler could start here now, and the problem to show, if any."""
     ready, problem = judge_start(rules, state)
     if not state.writes and (state.consent.loss or state.consent.empty):
         return ready, ""  # An operator knows the problem and wants a start.
@@ -119,14 +119,14 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
         )
     if state.writes:
         ready = state.role is Role.WRITING or state.clean
-        return ready, "" if lines.may_write(state, state.had.told.term) else later_state_problem(
+        return ready, "" if lines.may_write(state, state.had.update.term) else later_state_problem(
             state
         )
     return verdict_on_copy(rules, state)
 
 
 def later_state_problem(state: State) -> str:
-    term = state.had.told.term
+    term = state.had.update.term
     return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
 
 
@@ -134,7 +134,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     if not state.live.looked or provenance.has_unsaved_writes(state) or state.restoring:
         return False, ""
     if work.saves_too_often(rules, state) and state.live.dirty:
-        return False, "somebody writes to STATE_FILE here though no controllee of ours runs: end it"
+        return False, "somebody writes to STATE_FILE here though no scheduler of ours runs: end it"
     line, holder = lines.best(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)

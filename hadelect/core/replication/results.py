@@ -7,10 +7,10 @@ from hadelect.core.replication import lag, lines, orders, provenance, reports, t
 from hadelect.core.replication.effects import (
     Fetch,
     Install,
-    Look,
-    Mark,
     Matter,
+    OpenTerm,
     Restore,
+    Scan,
     Snapshot,
     Work,
 )
@@ -19,25 +19,25 @@ from hadelect.core.replication.events import (
     Failure,
     Fetched,
     Installed,
-    Looked,
-    Marked,
     Restored,
     Saved,
+    Scanned,
     Snapped,
+    TermOpened,
 )
 from hadelect.core.replication.had_requests import ACCEPT
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
 from hadelect.core.replication.work import MOST_SAVES, backoff
-from hadelect.core.versions import BreakCause, Line, continues, newer
+from hadelect.core.versions import BreakCause, Lineage, continues, newer
 from hadelect.core.vocabulary import Millis
 
-Result = Looked | Marked | Snapped | Fetched | Installed | Restored | Failed
+Result = Scanned | TermOpened | Snapped | Fetched | Installed | Restored | Failed
 
 NO_DIGITS = str.maketrans("", "", "0123456789")
 VERBS: dict[type[Work], str] = {
-    Look: "a check of the state files",
-    Mark: "the first version of this leadership",
+    Scan: "a check of the state files",
+    OpenTerm: "the first version of this leadership",
     Snapshot: "a snapshot of the state files",
     Install: "the installation of a version",
 }
@@ -51,9 +51,9 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
     if not isinstance(event, Failed | Fetched):
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
     match event:
-        case Looked():
-            on_looked(rules, state, event)
-        case Marked():
+        case Scanned():
+            on_scanned(rules, state, event)
+        case TermOpened():
             on_version_taken(state, event.line)
         case Snapped():
             assert isinstance(work, Snapshot)
@@ -74,11 +74,11 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
             assert_never(event)
 
 
-def on_looked(rules: ReplicationRules, state: Draft, event: Looked) -> None:
+def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
     """A write during the look may or may not be in it. Only a leader can go on without knowing."""
     old, writing = state.live, state.role is Role.WRITING
     if event.dirty or not old.touched:
-        provenance.on_looked(state, event)
+        provenance.on_scanned(state, event)
     dirty = event.dirty or old.touched
     state.live = Live(
         looked=event.dirty or writing or not old.touched,
@@ -96,7 +96,7 @@ def on_looked(rules: ReplicationRules, state: Draft, event: Looked) -> None:
 
 
 def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Our last controllee is still dying. We must see its end to know whose later changes are."""
+    """Our last scheduler is still dying. We must see its end to know whose later changes are."""
     if state.provenance.phase is Phase.RUNNING and state.role is not Role.WRITING and state.clean:
         due = min(state.live.look_due, state.now + rules.slow_beat_ms)
         state.live = replace(state.live, look_due=Millis(due))
@@ -127,12 +127,12 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
         on_version_taken(state, event.line)
 
 
-def on_version_taken(state: Draft, line: Line) -> None:
+def on_version_taken(state: Draft, line: Lineage) -> None:
     state.tell(Matter.VERSION, f"version {line.version} is taken", line.version)
     hold(state, line)
 
 
-def hold(state: Draft, line: Line) -> None:
+def hold(state: Draft, line: Lineage) -> None:
     state.held, state.torn = line, False
     lines.learn_version(state, line.version)
 
@@ -221,7 +221,7 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
         after_end = LONG_AGO < state.leadership.own_end <= state.job.since
-        if after_end or event.failure is not Failure.UNSTABLE:  # Else our controllee may still run.
+        if after_end or event.failure is not Failure.UNSTABLE:  # Else our scheduler may still run.
             provenance.on_snapshot_failed(state)
     elif isinstance(work, Install) and event.failure is Failure.GONE:
         state.torn = state.torn or work.line == state.held
@@ -230,7 +230,7 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """A failed snapshot does not prevent a start, but a Look must confirm that the files exist.
+    """A failed snapshot does not prevent a start, but a Scan must confirm that the files exist.
 
     Not so after a power cut: that snapshot first repairs the emptied files, on which a scheduler
     would crash.

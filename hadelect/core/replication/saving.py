@@ -7,7 +7,7 @@ from hadelect.core.replication import lag, provenance
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import ReplicationRules, State
-from hadelect.core.versions import BreakCause, Line, break_after, contains
+from hadelect.core.versions import BreakCause, Lineage, break_after, contains
 
 CAUSES = {
     BreakCause.RESTORED: "an operator restored another state",
@@ -29,7 +29,7 @@ def before_break(cause: BreakCause) -> Save:
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
-def of_held(rules: ReplicationRules, state: State, line: Line) -> Save | None:
+def of_held(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
     """How the held version is saved before `line` replaces it; None if it need not be."""
     held = state.held
     if held is None or held.version.digest == line.version.digest:
@@ -42,12 +42,12 @@ def of_held(rules: ReplicationRules, state: State, line: Line) -> Save | None:
     return Save(because, concern, lag.parted_ms(rules, state, line))
 
 
-def is_adopted_since(line: Line, held: Line) -> bool:
+def is_adopted_since(line: Lineage, held: Lineage) -> bool:
     last = line.last_break
     return last is not None and last.cause is BreakCause.ADOPTED and last.place > held.version.place
 
 
-def missed_term(line: Line, held: Line) -> bool:
+def missed_term(line: Lineage, held: Lineage) -> bool:
     """Whether `line` comes from a copy that had no version of the held one's term.
 
     Example: cm3 adopts its files alone, as 66.1. Then cm2 leads term 65 for a day. The operator
@@ -57,7 +57,7 @@ def missed_term(line: Line, held: Line) -> bool:
     return terms[0] < held.version.term and held.version.term not in terms
 
 
-def of_live(rules: ReplicationRules, state: State, line: Line) -> Save | None:
+def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
     """How the live files are saved before `line` replaces them; None if they are the held one."""
     if not state.live.dirty:
         return None
@@ -87,7 +87,7 @@ def continue_held(state: State) -> bool:
     return provenance.are_ours(state) and record.phase is Phase.RUNNING and unbroken
 
 
-def begins_with_adoption(line: Line) -> bool:
+def begins_with_adoption(line: Lineage) -> bool:
     """Whether an operator has chosen the first files of this pool, and not long ago."""
     first = line.last_break
     return first is not None and first.cause is BreakCause.ADOPTED and len(line.ends) <= 1

@@ -6,9 +6,9 @@ from typing import Self
 
 from hadelect.core.frozen import Frozen, astuple, dataclass
 from hadelect.core.replication.effects import Effect, Emit, Matter, Work
-from hadelect.core.replication.events import Advert, AskRestore, Told, Warned
+from hadelect.core.replication.events import Advert, AskRestore, LeaderUpdate, Warned
 from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
-from hadelect.core.versions import Line, Replica, Version
+from hadelect.core.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
 # --- Rules: the members, and the times ---
@@ -32,7 +32,7 @@ class ReplicationRules:
     patience_ms: Millis = Millis(2_000)  # How long a new leader waits for its peers' answers.
     note_ms: Millis = Millis(10_000)  # Between two notes for the next run.
     young_ms: Millis = Millis(5_000)  # A new daemon waits so long for all its peers to be heard.
-    soon_ms: Millis = Millis(10_000)  # From a controllee's start to one full comparison.
+    soon_ms: Millis = Millis(10_000)  # From a scheduler's start to one full comparison.
     retry_ms: Millis = Millis(500)  # After a failure; doubles …
     retry_longest_ms: Millis = Millis(10_000)  # … up to this.
 
@@ -72,10 +72,10 @@ class Role(Enum):
     """What the daemon is doing for its member."""
 
     STANDBY = "standby"  # It keeps its copy up to date.
-    ELECTED = "elected"  # The member leads, and may start its controllee at any moment.
+    ELECTED = "elected"  # The member leads, and may start its scheduler at any moment.
     PREPARING = "preparing"  # HAD waits until the newest state is in the live files.
-    WRITING = "writing"  # The controllee runs, and its writes become versions.
-    STOPPED = "stopped"  # The member still leads, but its controllee has ended.
+    WRITING = "writing"  # The scheduler runs, and its writes become versions.
+    STOPPED = "stopped"  # The member still leads, but its scheduler has ended.
     FLUSHING = "flushing"  # HAD waits until another member has the last writes.
 
 
@@ -124,7 +124,7 @@ class Preparing:
     without: tuple[Name, ...] = ()  # The peers from which a fetch failed …
     because: str = ""  # … the last of them for this reason.
     broken: str = ""  # Why our own store could not restore the held version.
-    snapped: bool = False  # The snapshot of the last controllee's writes is done, or failed.
+    snapped: bool = False  # The snapshot of the last scheduler's writes is done, or failed.
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +143,7 @@ class Flushing:
 class Had:
     """Our own HAD: what it said last, and what it waits for."""
 
-    told: Told = Told(None)
+    update: LeaderUpdate = LeaderUpdate(None)
     named: Term = NO_TERM  # The last leadership that it named since it connected: it sees its end.
     # It is not connected. This member may still lead, and HAD may come back until this instant.
     away_until: Millis = LONG_AGO
@@ -151,7 +151,7 @@ class Had:
     refused: str = ""  # Why the last Prepare of this leadership failed: said once.
     given_up: Version | None = None  # The last Prepare reported this version as lost.
     flushing: Flushing | None = None
-    flushed: bool = False  # The controllee is dead, and its last write is in `held`.
+    flushed: bool = False  # The scheduler is dead, and its last write is in `held`.
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,9 +187,11 @@ class Terms:
     # The highest that another member leads or has led, or that we led and whose writes we lost.
     highest_foreign: Term = NO_TERM
     highest_own: Term = NO_TERM  # The highest that we were told to lead in this run.
-    without_start: Term = NO_TERM  # Our last one that HAD ended without starting a controllee.
-    rumoured: Term = NO_TERM  # One of ours that peers know of, and HAD has not named …
-    rumoured_at: Millis = LONG_AGO  # … since this instant.
+    without_start: Term = NO_TERM  # Our last one that HAD ended without starting a scheduler.
+    own_term_reported_by_peer: Term = (
+        NO_TERM  # One of ours that peers know of, and HAD has not named …
+    )
+    reported_at: Millis = LONG_AGO  # … since this instant.
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +201,7 @@ class Leadership:
     exists: bool = False  # The pool has a leader that may write.
     lost_at: Millis = LONG_AGO  # Otherwise: since when it has none.
     end_seen: bool = False  # `lost_at` is a known end of a leadership, not just this run's start.
-    own_end: Millis = LONG_AGO  # When our last controllee was gone, if this run saw that.
+    own_end: Millis = LONG_AGO  # When our last scheduler was gone, if this run saw that.
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +209,7 @@ class Claim:
     """What a peer's advert proves once we hold `line`. Times are on our clock."""
 
     peer: Name
-    line: Line
+    line: Lineage
     complete_at: Millis  # `line` had all that the peer had then.
     current_at: Millis  # `line` had all of the pool's state then, …
     knows: Term  # … if nobody led after this term.
@@ -235,8 +237,8 @@ class State(Frozen):
     peers: tuple[Peer, ...]
 
     # On disk.
-    held: Line | None  # The last version installed in the live files or taken of them.
-    received: Line | None  # Fetched, not installed yet.
+    held: Lineage | None  # The last version installed in the live files or taken of them.
+    received: Lineage | None  # Fetched, not installed yet.
     known: Version | None  # The newest version ever heard of.
     provenance: Provenance
     lag: LagRecord
@@ -264,20 +266,20 @@ class State(Frozen):
             return Role.FLUSHING
         if not self.writes:
             return Role.ELECTED if self.leads else Role.STANDBY
-        return Role.STOPPED if had.told.stopped or had.flushed or had.refused else Role.WRITING
+        return Role.STOPPED if had.update.stopped or had.flushed or had.refused else Role.WRITING
 
     @property
     def leads(self) -> bool:
-        return self.had.told.leads
+        return self.had.update.leads
 
     @property
     def writes(self) -> bool:
-        """A controllee was started on the live files in the current leadership."""
-        return self.had.told.leads and self.had.told.started
+        """A scheduler was started on the live files in the current leadership."""
+        return self.had.update.leads and self.had.update.started
 
     @property
     def orphaned(self) -> bool:
-        """HAD is away, but a controllee may still write to the live files."""
+        """HAD is away, but a scheduler may still write to the live files."""
         return self.now < self.had.away_until
 
     @property

@@ -38,10 +38,10 @@ def on_mentioned(rules: ReplicationRules, state: Draft, term: Term) -> None:
     terms = state.terms
     if not rules.leads(term):
         on_led(rules, state, term)
-    elif term > terms.rumoured:
-        state.terms = replace(terms, rumoured=term, rumoured_at=state.now)
-    elif state.now >= terms.rumoured_at + rules.silent_ms:
-        on_led(rules, state, terms.rumoured)
+    elif term > terms.own_term_reported_by_peer:
+        state.terms = replace(terms, own_term_reported_by_peer=term, reported_at=state.now)
+    elif state.now >= terms.reported_at + rules.silent_ms:
+        on_led(rules, state, terms.own_term_reported_by_peer)
 
 
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
@@ -70,7 +70,7 @@ def update_leadership(state: Draft) -> None:
 
     A leader behind a broken link may still lead. Only a HAD that knew it can tell when it ended.
     """
-    other = state.had.told.leader is not None and not state.leads
+    other = state.had.update.leader is not None and not state.leads
     heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
     exists, old = other or state.writes or heard, state.leadership
     if exists and not old.exists:

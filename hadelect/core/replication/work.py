@@ -1,6 +1,6 @@
 """Chooses the next piece of work on the files, one at a time.
 
-A leader whose controllee runs takes versions. A new leader prepares the start (had_requests.py).
+A leader whose scheduler runs takes versions. A new leader prepares the start (had_requests.py).
 Every other member brings its copy up to date:
 
 1. Compare all files, once per run and every REPLICATION_INTERVAL.
@@ -18,16 +18,16 @@ from hadelect.core.replication.effects import (
     Cancel,
     Fetch,
     Install,
-    Look,
-    Mark,
+    OpenTerm,
     Restore,
+    Scan,
     Snapshot,
     Work,
 )
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import BreakCause, Line, newer
+from hadelect.core.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
@@ -41,8 +41,8 @@ def begin(state: Draft, make: Make) -> None:
     number, live = state.job.serial + 1, state.live
     work = make(number)
     # A write that has not settled may continue while the files are read.
-    touched = live.dirty and not live.due and not isinstance(work, Look)
-    due = live.due and not isinstance(work, Snapshot | Look)
+    touched = live.dirty and not live.due and not isinstance(work, Scan)
+    due = live.due and not isinstance(work, Snapshot | Scan)
     state.live = replace(live, touched=touched, due=due)
     if isinstance(work, Fetch):
         state.received = None  # The shadow holds only one version.
@@ -80,7 +80,7 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Role.STANDBY:
             own = work_on_own_files(rules, state) if rested else None
             return own or fetch_newer(rules, state)
-        case Role.ELECTED:  # After the start, an edit would pass for the controllee's.
+        case Role.ELECTED:  # After the start, an edit would pass for the scheduler's.
             at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
             changed = state.live.dirty and not state.live.looked
             return look(state) if rested and at_rest and changed else None
@@ -89,7 +89,7 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Role.WRITING:
             return next_version(rules, state) if rested else None
         case Role.STOPPED:
-            stays = not (state.had.flushed or state.had.told.leaving)  # Else a Flush is next.
+            stays = not (state.had.flushed or state.had.update.leaving)  # Else a Flush is next.
             return version_of_stopped(rules, state) if rested and stays else None
         case Role.FLUSHING:
             taken = state.had.flushing is not None and state.had.flushing.snapped
@@ -101,14 +101,14 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
 def look(state: State) -> Make:
     dated = state.live.cut_before is not None
     exact = dated or state.provenance.phase is Phase.RUNNING
-    return lambda number: Look(number, exact, dated)
+    return lambda number: Scan(number, exact, dated)
 
 
 # --- A leader's versions ---
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    if not lines.may_write(state, state.had.told.term):
+    if not lines.may_write(state, state.had.update.term):
         return None
     full = state.held is None or state.now >= state.live.look_due
     full = full or state.provenance.gap is BreakCause.EMPTY_START
@@ -125,7 +125,7 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
-    """The controllee has ended: take a full snapshot of its files."""
+    """The scheduler has ended: take a full snapshot of its files."""
     if not state.live.looked and state.provenance.phase is not Phase.RUNNING:
         return look(state)
     if not provenance.are_ours(state):
@@ -141,7 +141,7 @@ def mark(rules: ReplicationRules, state: State) -> Make | None:
         return None
     if onto.version.term == term and onto.version == state.version:
         return None
-    return lambda number: Mark(number, onto, term)
+    return lambda number: OpenTerm(number, onto, term)
 
 
 def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
@@ -157,7 +157,7 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
     if state.shares_with:
-        return None  # Another member's controllee may be writing to them.
+        return None  # Another member's scheduler may be writing to them.
     if not state.live.looked or state.now >= state.live.look_due:
         return look(state)
     if state.live.due and should_take_own_files(rules, state):
@@ -178,13 +178,13 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
     return not (superseded and state.job.failures >= TRIES)
 
 
-def install(rules: ReplicationRules, state: State, line: Line) -> Make:
+def install(rules: ReplicationRules, state: State, line: Lineage) -> Make:
     live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, line, live, held, unsaved)
 
 
-def install_unless_in_use(rules: ReplicationRules, state: State, line: Line) -> Make | None:
+def install_unless_in_use(rules: ReplicationRules, state: State, line: Lineage) -> Make | None:
     """Wait while a leader may be about to go on with our files, or a stranger keeps writing."""
     loses = saving.of_live(rules, state, line) or saving.of_held(rules, state, line)
     may_go_on = state.orphaned and not state.live.missing
@@ -220,7 +220,7 @@ def fetch_newer(rules: ReplicationRules, state: State) -> Make | None:
     return fetch(holder.name, line)
 
 
-def fetch(source: Name, line: Line) -> Make:
+def fetch(source: Name, line: Lineage) -> Make:
     return lambda number: Fetch(number, source, line)
 
 
@@ -238,7 +238,7 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
 
     The next leader's versions carry a higher term still (core/replica_gate.py).
     """
-    own = max(state.provenance.term, state.had.told.term if state.leads else Term(0))
+    own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
     last = lines.last_term(state)
     return own if own and own >= last else next_term(last, rules.seat)
 

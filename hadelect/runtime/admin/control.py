@@ -61,9 +61,9 @@ from hadelect.runtime.telemetry.history import Busy, HistoryReader
 
 # --- Watchers get the status at once and after every change, and must never delay an Alive ---
 #
-# Law 1: the number of watchers is limited.
-# Law 2: one reply is made per change, for all. After every BATCH watchers the loop runs other work.
-# Law 3: a slow watcher misses outdated replies, and delays nobody.
+# 1. The number of watchers is limited.
+# 2. One reply is made per change, for all. After every BATCH watchers the loop runs other work.
+# 3. A slow watcher misses outdated replies, and delays nobody.
 
 MOST_WATCHERS = 1024
 BATCH = 64
@@ -132,9 +132,9 @@ class Watchers(Observer):
         while self._changed:
             self._changed = False
             reply = self._reply()
-            for told, watcher in enumerate(list(self._watching.values()), start=1):
+            for count, watcher in enumerate(list(self._watching.values()), start=1):
                 watcher.tell(reply)
-                if told % BATCH == 0:
+                if count % BATCH == 0:
                     await asyncio.sleep(0)
 
     def _visible(self, state: State) -> object:
@@ -149,26 +149,26 @@ class Watchers(Observer):
             (state.check.failures, state.check.because),
             _copy(state.replica),
             reached(self.rules, state, state.now),
-            tuple(_said(peer) for peer in state.peers),
+            tuple(_shown_of(peer) for peer in state.peers),
         )
 
 
-def _said(peer: PeerView) -> object:
-    said = peer.standing
-    if said is None:
+def _shown_of(peer: PeerView) -> object:
+    standing = peer.standing
+    if standing is None:
         return (peer.version, peer.refused_because)
     return (
         peer.version,
         peer.refused_because,
-        said.role,
-        said.term,
-        said.leader,
-        said.mute,
-        said.fit,
-        said.unfit_because,
-        said.drained,
-        said.controllee,
-        _copy(said.replica),
+        standing.role,
+        standing.term,
+        standing.leader,
+        standing.vote_embargoed,
+        standing.fit,
+        standing.unfit_because,
+        standing.drained,
+        standing.controllee,
+        _copy(standing.replica),
     )
 
 
@@ -179,9 +179,9 @@ def _copy(replica: Replica | None) -> object:
 
 # --- Operators' commands: carried out here, or forwarded to the right member ---
 #
-# Law 1: a command is forwarded only once. A member that gets one from another member obeys or
-#        refuses; it forwards nothing.
-# Law 2: every command is answered in limited time, with what was done or why not.
+# 1. A command is forwarded only once. A member that gets one from another member obeys or
+#    refuses; it forwards nothing.
+# 2. Every command is answered in limited time, with what was done or why not.
 
 OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
@@ -412,7 +412,7 @@ class Commands:
         return self._answered(answer)
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
-        """Reply when the controllee runs again, or when this member gives up its place."""
+        """Reply when the scheduler runs again, or when this member gives up its place."""
         because = _because(request.reason, request.operator, "no reason given")
         operator, wait = request.operator[:LONGEST_REASON], self._wait(request)
         try:
@@ -497,8 +497,8 @@ class Commands:
     def _all_know(self, state: State) -> bool:
         """Whether all that are there have said that they know the configuration that we have."""
         config, there = state.record.config, reached(self._rules, state, self._driver.now)
-        said = [peer.standing for peer in state.peers if peer.name in there]
-        return config is not None and all(one and one.config == config.id for one in said)
+        standings = [peer.standing for peer in state.peers if peer.name in there]
+        return config is not None and all(one and one.config == config.id for one in standings)
 
     def _silent(self) -> list[Name]:
         state = self._driver.state
@@ -557,8 +557,8 @@ class Commands:
         state = self._driver.state
         config = state.record.config
         assert config is not None
-        said = [peer.standing for peer in state.peers if peer.name in config.now.voters]
-        others = sum(one is not None and one.config == config.id for one in said)
+        standings = [peer.standing for peer in state.peers if peer.name in config.now.voters]
+        others = sum(one is not None and one.config == config.id for one in standings)
         lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
     # --- forwarding ----------------------------------------------------------------------------
@@ -612,17 +612,17 @@ def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
 
 def _because(why: str, operator: str, otherwise: str) -> str:
     """The reason for the history: shortened and printable."""
-    said = shortened(why or otherwise, LONGEST_REASON)
-    words = f"{said} ({operator[:100]})" if operator else said
+    text = shortened(why or otherwise, LONGEST_REASON)
+    words = f"{text} ({operator[:100]})" if operator else text
     return printable(words)
 
 
 # --- The Control service: anybody may read; commands come only through the Unix socket ---
 #
-# Law 1: over TCP no command is accepted; the refusal names the remedy.
-# Law 2: a command for another member is forwarded to it, once.
-# Law 3: a history reply takes memory until the caller has read it. So only few are sent over TCP at
-#        a time.
+# 1. Over TCP no command is accepted; the refusal names the remedy.
+# 2. A command for another member is forwarded to it, once.
+# 3. A history reply takes memory until the caller has read it. So only few are sent over TCP at
+#    a time.
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
 HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
@@ -760,7 +760,7 @@ def is_local(context: Any) -> bool:
     return str(context.peer()).startswith("unix:")
 
 
-def reply_of(told: Outcome) -> ReloadReply:
+def reply_of(reload: Outcome) -> ReloadReply:
     variables = [
         ReloadedVariable(
             name=item.name,
@@ -769,11 +769,11 @@ def reply_of(told: Outcome) -> ReloadReply:
             outcome=outcome(item.change),
             remedy=remedy(item.change).lstrip(": "),
         )
-        for item in told.differences
+        for item in reload.differences
     ]
     return ReloadReply(
-        ok=not told.problems,
+        ok=not reload.problems,
         variables=variables,
-        problems=told.problems,
-        warnings=told.warnings,
+        problems=reload.problems,
+        warnings=reload.warnings,
     )

@@ -1,19 +1,20 @@
 """Is the pool well, and if not, what is to be done? For `status`, `check pool` and the text page.
 
-Law: pure functions of one status: nothing here asks, waits or prints.
+Pure functions of one status: nothing here asks, waits or prints.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
 
 from hadelect.core.text import force_without
 from hadelect.core.vocabulary import Arbitration
-from hadelect.pb.control_pb2 import MemberStatus, StatusReply
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply, TaggedWarning
+from hadelect.runtime.telemetry import old_sentences
 
 UNREACHABLE = "UNREACHABLE"
 LEADER = "LEADER"
 RUNNING = "running"
-NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
 
 class Verdict(IntEnum):
@@ -38,7 +39,7 @@ class Health:
 
 
 def judge_pool(view: StatusReply) -> Health:
-    """0 one leader with a running controllee, 1 degraded, 2 no leader or several, 3 no answer."""
+    """0 one leader with a running scheduler, 1 degraded, 2 no leader or several, 3 no answer."""
     found = leaders(view)
     if not view.answered_by:
         line = f"NOBODY ANSWERED: none of {len(view.members)} members"
@@ -73,11 +74,42 @@ def leaders(view: StatusReply) -> list[MemberStatus]:
     ]
 
 
+def add_warnings(view: StatusReply, warnings: Iterable[str | TaggedWarning]) -> None:
+    for one in warnings:
+        view.warnings.append(one if isinstance(one, str) else one.text)
+        if not isinstance(one, str):
+            view.tagged.append(one)
+
+
+def tags_of(view: StatusReply) -> list[TaggedWarning]:
+    """A member of 0.2.0 tags nothing. Two of its sentences are known."""
+    if view.tagged or view.HasField("failures_left"):
+        return list(view.tagged)
+    hold, tags = view.paused, list[TaggedWarning]()
+    for text in view.warnings:
+        if text.startswith(old_sentences.NOBODY_FIT):
+            tags.append(TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text=text))
+        elif hold.holder and hold.holder in text and hold.because in text:
+            tags.append(TaggedWarning(kind=TaggedWarning.KIND_HOLD, text=text))
+    return tags
+
+
 def hold_warning(view: StatusReply) -> list[str]:
     """The warning that says who paused or disabled the pool, why and until when, if it is so."""
-    hold = view.paused
-    found = [text for text in view.warnings if hold.holder in text and hold.because in text]
-    return found[:1] if view.HasField("paused") else []
+    return [one.text for one in tags_of(view) if one.kind == TaggedWarning.KIND_HOLD][:1]
+
+
+def other_warnings(view: StatusReply) -> list[str]:
+    """Without those that a fault of `judge_pool` contains."""
+    away = {row.member for row in view.members if view.answered_by and not row.reachable}
+    contained = {one.text for one in view.tagged if one.member in away}
+    return [text for text in view.warnings if text not in contained]
+
+
+def _unreachable(view: StatusReply, name: str) -> str:
+    reasons = dict.fromkeys(one.because for one in view.tagged if one.member == name)
+    why = f" ({'; '.join(reasons)})" if reasons else ""
+    return f"{name} is unreachable{why}; see `systemctl status hadelect-had` there"
 
 
 def still_unfit(view: StatusReply, member: str) -> list[str]:
@@ -119,7 +151,7 @@ def _could_lead(row: MemberStatus) -> bool:
 
 
 def _controllee_text(leader: MemberStatus) -> str:
-    name = leader.controllee.name or "the controllee"
+    name = leader.controllee.name or "the scheduler"
     return f"{name} {leader.controllee.state or 'not known'}"
 
 
@@ -134,7 +166,7 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
         faults.append(f"the state of {leader.member} goes nowhere")
     faults += _broken_links(view)
     for row in view.members:
-        fault = _fault(row, leader)
+        fault = _fault(row, leader) if row.reachable else _unreachable(view, row.member)
         if fault and not (row.reachable and not row.fit and is_held_back(view, row)):
             faults.append(fault)
     return faults + [f"{member}: {text}" for member, text in state_warnings(view)]
@@ -147,7 +179,7 @@ def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
 
 
 def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
-    """Advice for a leader whose controllee does not run; empty if there is none."""
+    """Advice for a leader whose scheduler does not run; empty if there is none."""
     if leader.controllee.state != "stopped":
         return ""
     if view.paused.untouched:
@@ -180,8 +212,6 @@ def _broken_links(view: StatusReply) -> list[str]:
 def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
     """Why this member could not take over or does not help; empty if it does."""
     name = row.member
-    if not row.reachable:
-        return f"{name} is unreachable"
     if row.role == "PRE":
         return f"{name} does not take part yet (PRE)" + _reason(row)
     unfit = not row.fit and not row.witness
@@ -194,7 +224,7 @@ def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
     if row.unready_because:
         return f"{name} is not ready yet: {row.unready_because}"
     if row.mute:  # To stop another member now may cost the leader its majority.
-        return f"{name} is mute: its vote does not count yet"
+        return f"{name} has just started: its vote does not count yet"
     follows_other = leader is not None and row.leader != leader.member
     if follows_other and row.member != (leader.member if leader else ""):
         return f"{name} follows {row.leader or 'nobody'}"

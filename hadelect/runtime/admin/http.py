@@ -1,7 +1,7 @@
 """HTTP for load balancers, probes, Prometheus and people.
 
-Law: threads of their own answer requests, from snapshots. /health says whether the event loop
-     advances, not whether a thread can answer.
+Threads of their own answer requests, from snapshots. /health says whether the event loop
+advances, not whether a thread can answer.
 """
 
 import base64
@@ -47,7 +47,7 @@ class WebView:
 class HttpView:
     """The functions that provide the content of the pages; each reads a snapshot."""
 
-    leads: Callable[[], bool]  # This member leads and its controllee runs.
+    leads: Callable[[], bool]  # This member leads and its scheduler runs.
     alive: Callable[[], bool]  # The event loop advances.
     ready: Callable[[], bool]  # The member takes part in the election.
     status: Callable[[], dict[str, Any]]
@@ -265,8 +265,8 @@ def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpSer
 
 # --- The web page (web_page.html): one file with its style and script, which asks /status.json ---
 #
-# Law: the browser runs the style and script of that file and nothing else, whatever text of users
-#      is in the page. The policy names both by their digests.
+# The browser runs the style and script of that file and nothing else, whatever text of users
+# is in the page. The policy names both by their digests.
 
 TEMPLATE = Path(__file__).with_name("web_page.html").read_text(encoding="utf-8")
 TEXT = "{{text}}"  # For browsers without scripts, the status in plain text.

@@ -1,7 +1,7 @@
 """The pool as one member sees it: turns its state into StatusReply, JSON and a text page.
 
-Law 1: these are pure functions of (facts, digests, state, now); any thread may call them.
-Law 2: users' scripts rely on the names and nesting of the JSON: keys are only ever added.
+1. These are pure functions of (facts, digests, state, now); any thread may call them.
+2. Users' scripts rely on the names and nesting of the JSON: keys are only ever added.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from hadelect.core.queries import (
     copy_now,
     copy_of,
     failures_left,
-    is_mute,
+    is_vote_embargoed,
     lag_in_words,
     leader_lives,
     leads,
@@ -63,9 +63,18 @@ from hadelect.pb.control_pb2 import (
     ReasonLine,
     ReplicaStatus,
     StatusReply,
+    TaggedWarning,
 )
-from hadelect.runtime.admin.health import NOBODY_FIT, UNREACHABLE, is_held_back, judge_pool
+from hadelect.runtime.admin.health import (
+    UNREACHABLE,
+    add_warnings,
+    is_held_back,
+    judge_pool,
+    other_warnings,
+)
 from hadelect.runtime.net.wire import put_hold
+
+NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
 
@@ -78,7 +87,7 @@ class Facts:
     version: str
     config_digest: str
     file: PoolSettings  # What the file of this member proposes.
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[str | TaggedWarning, ...] = ()
     other_files: tuple[tuple[Name, str], ...] = ()  # How each peer says that its file differs.
 
 
@@ -89,18 +98,21 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
     rows[rules.me] = _own_row(facts, state, now)
     for name in misfit_leaders(rules, state, now) if leader else ():
         rows[name].role = Role.LEADER.value
-    return StatusReply(
+    left = failures_left(rules, state, now)
+    reply = StatusReply(
         pool=rules.identity.pool,
         leader=leader or "",
         term=state.term,
         arbitration=rules.identity.arbitration.value,
         answered_by=rules.me,
         members=[rows[name] for name in rules.voters],
-        warnings=[*facts.warnings, *_warnings(facts, digests, state, now)],
-        promise=promise_in_words(rules, failures_left(rules, state, now)),
+        promise=promise_in_words(rules, left),
+        failures_left=0 if rules.hold else left,
         agreed=_agreement(facts, state),
         paused=put_hold(hold) if hold else None,
     )
+    add_warnings(reply, [*facts.warnings, *_warnings(facts, digests, state, now)])
+    return reply
 
 
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
@@ -125,7 +137,7 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         return f"{words}; {holder} does not lead yet: `hadelect explain {holder}` says why"
     if known.until:  # The others wait a fifth longer than the holder.
         free_at = known.until + (known.until - known.since) // 5
-        words += f"; without its holder it ends by itself, not before {stamp_of(free_at)}"
+        words += f"; without {holder} it ends by itself, not before {stamp_of(free_at)}"
     return (
         f"{words}; {holder} does not answer: start hadelect there, or repair its network; if that"
         f" machine is gone for good, switch it off, then type `{end_of(known)} --lost {holder}`"
@@ -162,13 +174,13 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
     ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
     lacks = [name for name in theirs if name not in ours]
     more = [name for name in ours if name not in theirs]
-    said = [f"lacks {' '.join(lacks)}"] if lacks else []
-    said += [f"also has {' '.join(more)}"] if more else []
-    if not said and (file.members, file.witnesses) != (now.members, now.witnesses):
-        said = [f"another order: {' '.join(ours)}"]
+    lines = [f"lacks {' '.join(lacks)}"] if lacks else []
+    lines += [f"also has {' '.join(more)}"] if more else []
+    if not lines and (file.members, file.witnesses) != (now.members, now.witnesses):
+        lines = [f"another order: {' '.join(ours)}"]
     if file.lease_seconds != now.lease_seconds:
-        said.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
-    return ", ".join(said)
+        lines.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
+    return ", ".join(lines)
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
@@ -203,7 +215,7 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
     row.unready_because = "" if state.role is Role.LEADER else state.fitness.unready
     row.term = state.term
     row.last_heard_seconds = 0.0
-    row.mute = is_mute(rules, state, now)
+    row.mute = is_vote_embargoed(rules, state, now)
     row.leader = state.leader or "" if leads_or_follows(state, now) else ""
     row.hears.extend(reached(rules, state, now))
     row.controllee.CopyFrom(_controllee(rules, state.controllee))
@@ -217,10 +229,10 @@ def _check(rules: Rules, check: Check) -> CheckStatus:
     if CommandKind.CHECK not in rules.errands or (check.due is None and not check.id):
         return CheckStatus(state="none")
     if check.failures:
-        told = "failing"
+        verdict = "failing"
     else:
-        told = "passing" if check.passed and not check.because else "unknown"
-    return CheckStatus(state=told, failures=check.failures, because=check.because)
+        verdict = "passing" if check.passed and not check.because else "unknown"
+    return CheckStatus(state=verdict, failures=check.failures, because=check.because)
 
 
 def _peer_row(
@@ -247,7 +259,7 @@ def _put_standing(rules: Rules, row: MemberStatus, standing: PeerState) -> None:
     row.fit = standing.fit
     row.unfit_because = standing.unfit_because
     row.unready_because = standing.unready_because
-    row.mute = standing.mute
+    row.mute = standing.vote_embargoed
     row.leader = standing.leader or ""
     row.hears.extend(standing.hears)
     row.controllee.CopyFrom(_controllee(rules, standing.controllee))
@@ -274,10 +286,12 @@ def _controllee(rules: Rules, controllee: Controllee) -> ControlleeStatus:
     )
 
 
-def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iterator[str]:
+def _warnings(
+    facts: Facts, digests: Digests, state: State, now: Millis
+) -> Iterator[str | TaggedWarning]:
     rules = facts.rules
     if paused := held_in_words(rules, state, now):
-        yield paused
+        yield TaggedWarning(kind=TaggedWarning.KIND_HOLD, text=paused)
     yield from _other_configurations(facts, digests, state, now)
     for peer in state.peers:
         if peer.refused_because:
@@ -292,12 +306,12 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
             f" {seconds(rules.restart_window_ms):g} s: `hadelect history --member {rules.me}`"
             " says why"
         )
-    yield from (because(told) for told in two_leaders(rules, state, now))
-    yield from (because(told) for told in misfits(rules, state))
+    yield from (because(one) for one in two_leaders(rules, state, now))
+    yield from (because(one) for one in misfits(rules, state))
     yield from replica_warnings(rules, state)
     led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
     if not (led or paused or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
-        yield NOBODY_FIT
+        yield TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text=NOBODY_FIT)
 
 
 def _other_configurations(
@@ -390,6 +404,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "term": reply.term,
         "arbitration": reply.arbitration or None,
         "promise": reply.promise or None,
+        "failures_left": reply.failures_left if reply.HasField("failures_left") else None,
         "paused": _paused_dict(reply.paused) if reply.HasField("paused") else None,
         "service_address": reply.service_address or None,
         "answered_by": reply.answered_by or None,
@@ -477,17 +492,17 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
     """Plain text, for `curl`. `explanation`: about the member that answers."""
     lines = [
         f"pool {reply.pool}: leader {reply.leader or '(none)'}, term {reply.term}",
-        reply.promise,
-        "",
         line_of(reply),
         "",
     ]
     width = max(len(row.member) for row in reply.members)
     lines += [f"{row.member:<{width}}  {_row_words(reply, row)}" for row in reply.members]
-    lines += ["", *(line for line in explanation if f"promise: {reply.promise}" not in line), ""]
-    lines += [*(f"warning: {warning}" for warning in reply.warnings)]
+    lines += ["", *explanation, ""]
     health = judge_pool(reply)
     is_member = any(row.member == reply.answered_by for row in reply.members)
+    lines += [
+        f"warning: {text}" for text in (other_warnings(reply) if is_member else reply.warnings)
+    ]
     if health.faults and is_member:  # As `hadelect status` says it, with what to do.
         lines += ["", f"as {reply.answered_by} sees it; before you act, see `hadelect status`:"]
         lines += [health.line, *health.fault_lines()]
@@ -502,7 +517,7 @@ def _row_words(reply: StatusReply, row: MemberStatus) -> str:
     words += [replica_words(row.replica)] if row.HasField("replica") else []
     why = f": {row.drained_because}" if row.drained_because else ""
     words += [f"drained{why}"] if row.drained else []
-    words += ["mute"] if row.mute else []
+    words += ["no vote yet"] if row.mute else []
     words += [row.unfit_because] if row.unfit_because and not is_held_back(reply, row) else []
     if row.role == UNREACHABLE:
         heard = row.HasField("last_heard_seconds")
@@ -521,8 +536,8 @@ def line_of(reply: StatusReply) -> str:
 
 # --- Explanations: turns the core's reasons into ExplainReply and JSON ---
 #
-# Law: these are pure functions; any thread may call them. Topics, facts and keys are only ever
-#      added.
+# These are pure functions; any thread may call them. Topics, facts and keys are only ever
+# added.
 
 
 def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
@@ -545,7 +560,7 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
 
 
 def _redundancy(rules: Rules, left: int) -> ReasonLine:
-    """The promise, in the words and with the number of the first line of `status`."""
+    """The promise, with the number that `status` shows."""
     text = f"promise: {promise_in_words(rules, left)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
@@ -553,12 +568,12 @@ def _redundancy(rules: Rules, left: int) -> ReasonLine:
 def lines_of(reasons: Iterable[Reason]) -> list[ReasonLine]:
     return [
         ReasonLine(
-            topic=told.topic.value,
-            text=explained(told),
-            holds_back=told.holds_back,
-            facts=[_fact(name, value) for name, value in told.facts],
+            topic=one.topic.value,
+            text=explained(one),
+            holds_back=one.holds_back,
+            facts=[_fact(name, value) for name, value in one.facts],
         )
-        for told in reasons
+        for one in reasons
     ]
 
 
@@ -604,9 +619,9 @@ def _value(fact: Fact) -> Value | None:
 
 # --- Copies of the state, in text and JSON, and warnings about them ---
 #
-# Law: `lag_seconds` is what would be lost if that member were promoted: what the member last
-#      reported, plus the time since (core/queries.py). A member without a known copy, or without
-#      replication, has no replica (null).
+# `lag_seconds` is what would be lost if that member were promoted: what the member last
+# reported, plus the time since (core/queries.py). A member without a known copy, or without
+# replication, has no replica (null).
 
 
 def put_replica(row: MemberStatus, replica: Replica | None) -> None:
@@ -631,31 +646,31 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
 def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
     if not row.HasField("replica"):
         return None
-    told = row.replica
+    copy = row.replica
     return {
-        "version": told.version or None,
-        "lag_seconds": round(told.lag_seconds, 3),
-        "digest": told.digest or None,
-        "known": told.known or None,
-        "ready": told.ready,
-        "problem": told.problem,
-        "unreachable": list(told.unreachable),
-        "warnings": list(told.warnings),
-        "fetched_percent": told.fetched_percent if told.HasField("fetched_percent") else None,
+        "version": copy.version or None,
+        "lag_seconds": round(copy.lag_seconds, 3),
+        "digest": copy.digest or None,
+        "known": copy.known or None,
+        "ready": copy.ready,
+        "problem": copy.problem,
+        "unreachable": list(copy.unreachable),
+        "warnings": list(copy.warnings),
+        "fetched_percent": copy.fetched_percent if copy.HasField("fetched_percent") else None,
     }
 
 
-def replica_words(told: ReplicaStatus) -> str:
+def replica_words(copy: ReplicaStatus) -> str:
     """For example `state 7.42, 3.1 s behind`."""
-    if not told.version:
+    if not copy.version:
         return "no state yet"
-    behind = f", {lag_in_words(told.lag_seconds)}" if told.lag_seconds >= 1 else ""
-    return f"state {told.version}{behind}"
+    behind = f", {lag_in_words(copy.lag_seconds)}" if copy.lag_seconds >= 1 else ""
+    return f"state {copy.version}{behind}"
 
 
 def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
     """Warnings for an operator. A standby's problem appears as the reason why it is not fit."""
-    copies = [(peer.name, said) for peer, said in replicas(rules, state)]
+    copies = [(peer.name, copy) for peer, copy in replicas(rules, state)]
     leading = [peer.name for peer in state.peers if leads(rules, peer, state.now)]
     if state.replica is not None:
         copies.insert(0, (rules.me, state.replica))

@@ -7,27 +7,28 @@ Hellos, serve the stream, notice silence, begin again. Each piece of state has o
     Link       all about one peer: its present stream, when it was heard, why it is not connected
     Session    one stream's queue and its end (session.py)
 
-Law 1: a peer that is down costs only retries. They are at most a heartbeat apart, for the member
-       with the higher priority half a lease; never more than LONGEST_PAUSE. A refused peer is
-       retried slowly.
-Law 2: the member with the lower priority dials, both accept. If no connection comes about, the
-       other one dials too: the first may find no address for it.
-Law 3: of two streams to one peer the newer one counts: it has the newer process or connection. If
-       both members dialled at the same time, the stream of the one with the lower priority counts.
-Law 4: each connection begins with a new address lookup. A Probe replaces the connection to a
-       silent peer.
-Law 5: if heartbeats stay away on a stream, a second connection is tried beside it. A firewall may
-       have forgotten the first one, and after a cut link TCP waits for a long time. A stream that
-       is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
-Law 6: two processes that use one name at the same time run on two machines. The one that is heard
-       stays connected; the other one is refused, and is told so.
-Law 7: no peer can fill the log. A connection that soon ends is retried later and later, and log
-       lines about peers are rate-limited.
+1. A peer that is down costs only retries. They are at most a heartbeat apart, for the member
+   with the higher priority half a lease; never more than LONGEST_PAUSE. A refused peer is
+   retried slowly.
+2. The member with the lower priority dials, both accept. If no connection comes about, the
+   other one dials too: the first may find no address for it.
+3. Of two streams to one peer the newer one counts: it has the newer process or connection. If
+   both members dialled at the same time, the stream of the one with the lower priority counts.
+4. Each connection begins with a new address lookup. A Probe replaces the connection to a
+   silent peer.
+5. If heartbeats stay away on a stream, a second connection is tried beside it. A firewall may
+   have forgotten the first one, and after a cut link TCP waits for a long time. A stream that
+   is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
+6. Two processes that use one name at the same time run on two machines. The one that is heard
+   stays connected; the other one is refused, and is told so.
+7. No peer can fill the log. A connection that soon ends is retried later and later, and log
+   lines about peers are rate-limited.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack
+from enum import Enum, auto
 from functools import partial
 from typing import Any, NoReturn
 
@@ -39,6 +40,7 @@ from hadelect.core.events import Received
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
 from hadelect.core.state import LONG_AGO
 from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
+from hadelect.pb.control_pb2 import TaggedWarning
 from hadelect.runtime import foreign
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net import transport
@@ -62,8 +64,21 @@ MISSED = 3.5  # The same for the leader's Alives. More, so that the leader notic
 SECOND_LOOK = 0.1  # Heartbeats until the second check.
 
 
+class Trouble(Enum):
+    """Why there is no stream. The log gets a line when this changes."""
+
+    DOWN = auto()
+    UNRESOLVABLE = auto()
+    TLS = auto()
+    CONDOR_HAD = auto()
+
+
 class Unreachable(Exception):
     """No exchange of Hellos came about; the text says why."""
+
+    def __init__(self, because: str, trouble: Trouble = Trouble.DOWN) -> None:
+        super().__init__(because)
+        self.trouble = trouble
 
 
 class ShortLived(Exception):
@@ -94,14 +109,12 @@ class Link:
         self._asked_at = 0.0  # When the first Alive since the last message heard was sent.
         self._was_silent = False  # For a lease, at the last `look`.
         # For log and status.
-        self.trouble: str | None = None  # The kind of problem that was logged last.
+        self.trouble: Trouble | None = None  # The kind of problem that was logged last.
         self._because = ""  # Why the last stream ended, or the last attempt failed.
         self._double = ""  # Why another process with this name was refused.
         self._double_at = LONG_AGO  # When it was last refused.
-        self._note = RateLimited[str](
-            lambda text, more: local.listener.note(
-                and_more(text, more), warning=text.endswith(foreign.CONDOR_HAD_RUNS)
-            )
+        self._note = RateLimited[tuple[str, bool]](
+            lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
         )
 
     @property
@@ -176,8 +189,11 @@ class Link:
                 call: Any = channel.stream_stream(CONNECT)()
                 hello = await self._exchange_hellos(call, endpoint)
                 connection = stack.pop_all()
-        except (Unreachable, Unresolvable) as error:
-            self._report_down(_kind_of(error), str(error))
+        except Unreachable as error:
+            self._report_down(error.trouble, str(error))
+            raise
+        except Unresolvable as error:
+            self._report_down(Trouble.UNRESOLVABLE, str(error))
             raise
         except HandshakeRefused as error:
             self._handshake.refuse_dialled(self.name, error)
@@ -219,12 +235,12 @@ class Link:
             raise Unreachable(f"no answer from {where}") from None
         except StreamEnded as ended:
             self._local.book.unanswered(self.name)
-            because = str(ended)
-            if "refused" not in because and self.session is None:
-                place = (endpoint.ip, endpoint.port)
-                if await foreign.is_condor_daemon_at(*place, QUICK_SECONDS):
-                    because = foreign.CONDOR_HAD_RUNS
-            raise Unreachable(because) from None
+            is_open = not ended.refused and self.session is None
+            if is_open and await foreign.is_condor_daemon_at(
+                endpoint.ip, endpoint.port, QUICK_SECONDS
+            ):
+                raise Unreachable(foreign.CONDOR_HAD_RUNS, Trouble.CONDOR_HAD) from None
+            raise Unreachable(str(ended), Trouble.TLS if ended.by_tls else Trouble.DOWN) from None
         except ProtocolError as error:
             self._local.metrics.message("unknown", "in", "refused")
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None
@@ -272,7 +288,7 @@ class Link:
         self.address, self.trouble, self._was_silent = address, None, False
         self._hurry.clear()
         if local.rules.is_voter:  # Each stream of another one ends at once.
-            self._note(f"{self.name} is connected")
+            self._note((f"{self.name} is connected", False))
         for direction in ("in", "out"):
             local.metrics.message("Hello", direction, "ok")
         why = "the connection closed"
@@ -283,7 +299,7 @@ class Link:
             if self.session is session:
                 self.session = None
                 self.wanted.set()
-                self._report_down("down", why)
+                self._report_down(Trouble.DOWN, why)
 
     def _is_crossed(self, *, is_dialled: bool) -> bool:
         """Whether both members dialled at the same time and the new stream has to go."""
@@ -348,32 +364,28 @@ class Link:
 
     # --- 5. say why there is no stream ---------------------------------------------------------
 
-    def _report_down(self, kind: str, because: str) -> None:
+    def _report_down(self, kind: Trouble, because: str) -> None:
         """Log a problem when its kind changes, not at every attempt."""
         self._because = because
         if kind != self.trouble and self.session is None and not self._local.is_closing:
             self.trouble = kind
             if self._local.rules.is_voter:
-                self._note(f"{self.name} is not connected: {because}")
+                self._note((f"{self.name} is not connected: {because}", kind is Trouble.CONDOR_HAD))
 
-    def warnings(self, stands_ms: Millis) -> Iterator[str]:
+    def warnings(self, stands_ms: Millis) -> Iterator[str | TaggedWarning]:
         """Warnings for the status; any thread may call this.
 
         `stands_ms`: how long a warning about a second process stays. That process tries again
         sooner.
         """
         if self.session is None and self._because:
-            yield f"{self.name} is not connected: {self._because}"
+            text, kind = (
+                f"{self.name} is not connected: {self._because}",
+                TaggedWarning.KIND_UNREACHABLE,
+            )
+            yield TaggedWarning(kind=kind, text=text, member=self.name, because=self._because)
         if boottime_ms() - self._double_at < stands_ms:
             yield self._double
-
-
-def _kind_of(error: Unreachable | Unresolvable) -> str:
-    if str(error) == foreign.CONDOR_HAD_RUNS:
-        return "condor_had"
-    if "TLS" in str(error):  # A kind of its own, so that it is logged even after "refused".
-        return "TLS"
-    return "unresolvable" if isinstance(error, Unresolvable) else "down"
 
 
 class Peers:
@@ -446,7 +458,7 @@ class Peers:
 
     def with_condor_had(self) -> list[Name]:
         """The members at whose address HTCondor's own HAD answers."""
-        return [link.name for link in self._links.values() if link.trouble == "condor_had"]
+        return [link.name for link in self._links.values() if link.trouble is Trouble.CONDOR_HAD]
 
     async def accept(self, _requests: Any, context: Any) -> None:
         """Serve the Connect call of the Election service; messages are bytes."""

@@ -1,9 +1,9 @@
 """The ports of one member: TCP and UDP of its HAD_LIST entry, and the Unix socket.
 
-Law 1: if the entry is an address of this host, or a loopback name, the member listens only there,
-       so that several members can live on one machine. If it is another name, or an address that
-       this host lacks (behind address translation), the member listens on every address.
-Law 2: if a port cannot be used, the start is refused with one line that names the remedy.
+1. If the entry is an address of this host, or a loopback name, the member listens only there,
+   so that several members can live on one machine. If it is another name, or an address that
+   this host lacks (behind address translation), the member listens on every address.
+2. If a port cannot be used, the start is refused with one line that names the remedy.
 """
 
 import asyncio
@@ -171,8 +171,8 @@ def _any() -> str:
 
 # --- The UDP side of the HAD_LIST port: death notices and probes, in and out ---
 #
-# Law 1: every datagram is decoded strictly. Invalid ones are counted and have no other effect.
-# Law 2: nothing here waits. A datagram that cannot be sent now is lost, as datagrams may be.
+# 1. Every datagram is decoded strictly. Invalid ones are counted and have no other effect.
+# 2. Nothing here waits. A datagram that cannot be sent now is lost, as datagrams may be.
 
 # Names of the datagrams in metrics, in both directions.
 KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}

@@ -54,10 +54,10 @@ class LocalMember:
 
 # --- Whether a member that sends a Hello may take part; a refusal names both values ---
 #
-# Law 1: a Hello is refused only for the pool's safety (another identity, our own name, another
-#        protocol). The refused member still gets our Hello, so that it can tell its own operator
-#        the same.
-# Law 2: the core is told of each refusal if the peer is in HAD_LIST, otherwise once per reason.
+# 1. A Hello is refused only for the pool's safety (another identity, our own name, another
+#    protocol). The refused member still gets our Hello, so that it can tell its own operator
+#    the same.
+# 2. The core is told of each refusal if the peer is in HAD_LIST, otherwise once per reason.
 
 CALLERS_KEPT = 64
 REFUSALS_KEPT = 256
@@ -160,9 +160,9 @@ class Handshake:
 
 # --- The queue of messages to one peer ---
 #
-# Law: a newer Alive replaces an older one that still waits, a newer Report an older Report. No
-#      other message is ever dropped. If the queue is full, the peer does not read: its stream is
-#      closed.
+# A newer Alive replaces an older one that still waits, a newer Report an older Report. No
+# other message is ever dropped. If the queue is full, the peer does not read: its stream is
+# closed.
 
 LIMIT = 256
 
@@ -204,9 +204,9 @@ class Outbox:
 
 # --- One stream between two members, from the first message after the Hellos to its end ---
 #
-# Law 1: either side or `end` can end the stream. In every case `converse` returns the reason.
-# Law 2: an invalid message from the peer ends the stream and is counted; its error stays in this
-#        file.
+# 1. Either side or `end` can end the stream. In every case `converse` returns the reason.
+# 2. An invalid message from the peer ends the stream and is counted; its error stays in this
+#    file.
 
 FLUSH_SECONDS = 0.3
 

@@ -140,12 +140,12 @@ async def watch_expiry(
 
     It checks every hour, because somebody may set the wall clock forward.
     """
-    said = ""
+    message = ""
     while tls is not None:
         text = ends_soon(tls)
-        if text and text != said:
+        if text and text != message:
             warn(text)
-        said = text
+        message = text
         await asyncio.sleep(pause_seconds)
 
 
@@ -167,12 +167,12 @@ def expecting(host: str) -> list[tuple[str, Any]]:
 
 # --- Tries a certificate before its use: at the start, at a reload, in `hadelect check config` ---
 #
-# Law 1: gRPC decides, because members talk through gRPC: a real handshake through a Unix socket,
-#        with this certificate on both sides. GRPC supports fewer kinds of keys than OpenSSL.
-# Law 2: OpenSSL is asked first, because it says precisely what is wrong; gRPC just closes the
-#        connection.
-# Law 3: a certificate is refused only for its own faults. If the machine is too busy to try it, or
-#        out of descriptors, that is a warning.
+# 1. gRPC decides, because members talk through gRPC: a real handshake through a Unix socket,
+#    with this certificate on both sides. GRPC supports fewer kinds of keys than OpenSSL.
+# 2. OpenSSL is asked first, because it says precisely what is wrong; gRPC just closes the
+#    connection.
+# 3. A certificate is refused only for its own faults. If the machine is too busy to try it, or
+#    out of descriptors, that is a warning.
 
 NOT_YET, _ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
 PATIENCE_SECONDS = 5.0  # The check takes 10 ms; a reload reports after 10 s that it hangs.

@@ -25,11 +25,11 @@ from hadelect.runtime.threads import in_a_daemon_thread
 
 # --- The addresses of the voters' names, found outside the event loop ---
 #
-# Law 1: a resolver that hangs delays nobody. Each look-up has a thread of its own, at most one per
-#        host at a time, and callers wait only for a limited time.
-# Law 2: while a name cannot be resolved, its last known address stays in use. If there is one, the
-#        caller hardly waits.
-# Law 3: a name that was never resolved counts as a peer that is down, not as an error.
+# 1. A resolver that hangs delays nobody. Each look-up has a thread of its own, at most one per
+#    host at a time, and callers wait only for a limited time.
+# 2. While a name cannot be resolved, its last known address stays in use. If there is one, the
+#    caller hardly waits.
+# 3. A name that was never resolved counts as a peer that is down, not as an error.
 
 # Takes a host name, returns its addresses; raises OSError.
 Lookup = Callable[[str], tuple[str, ...]]
@@ -265,6 +265,12 @@ STREAM_ERRORS = (
 class StreamEnded(Exception):
     """The other side ended the stream, or the connection is gone."""
 
+    def __init__(self, cause: BaseException | str) -> None:
+        super().__init__(cause if isinstance(cause, str) else reason(cause))
+        details = (cause.details() or "") if isinstance(cause, grpc.aio.AioRpcError) else ""
+        self.refused = "refused" in details.lower()  # Nobody listens there.
+        self.by_tls = "handshake failed" in details or _hung_up(details)
+
 
 def reason(error: BaseException) -> str:
     """Why a stream or a call failed, in few words for an administrator."""
@@ -282,12 +288,20 @@ def _last_words(details: str) -> str:
     """The cause at the end of gRPC's long text, such as "…: Connection refused". Only this text
     shows a TLS failure: status and metadata are the same for all. test_tls.py checks real texts.
     """
-    cause = details.removesuffix(": OK").rpartition(": ")[2].lower()
+    cause = _cause_in(details)
     if "handshake failed" in details:
         return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
-    if details.startswith("failed to connect") and cause == "socket closed":
+    if _hung_up(details):
         return "it hung up: no hadelect, or TLS on one side only"
     return cause
+
+
+def _cause_in(details: str) -> str:
+    return details.removesuffix(": OK").rpartition(": ")[2].lower()
+
+
+def _hung_up(details: str) -> bool:
+    return details.startswith("failed to connect") and _cause_in(details) == "socket closed"
 
 
 async def read(stream: Any) -> bytes:
@@ -295,7 +309,7 @@ async def read(stream: Any) -> bytes:
     try:
         data = await stream.read()
     except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
+        raise StreamEnded(error) from None
     if not isinstance(data, bytes):
         raise StreamEnded("the peer ended the stream")
     return data
@@ -306,7 +320,7 @@ async def write(stream: Any, data: bytes) -> None:
     try:
         await stream.write(data)
     except STREAM_ERRORS as error:
-        raise StreamEnded(reason(error)) from None
+        raise StreamEnded(error) from None
 
 
 # --- Callers that have not sent a Hello yet: silent ones must not block others ---

@@ -2,12 +2,12 @@
 
 `put_x` makes protobuf of a value, `take_x` makes a value of protobuf.
 
-Law 1: bytes that are not a valid message raise ProtocolError with the reason, and never end this
-       process.
-Law 2: numbers, enums, lengths and names are checked here, so that the core can rely on them. A name
-       may be unknown, because members learn of a new list one after the other; the core ignores it.
-Law 3: members are upgraded one by one, so a later version does no harm. Unknown fields are ignored,
-       an unknown message raises Unheard, an unknown value counts as the one that allows least.
+1. Bytes that are not a valid message raise ProtocolError with the reason, and never end this
+   process.
+2. Numbers, enums, lengths and names are checked here, so that the core can rely on them. A name
+   may be unknown, because members learn of a new list one after the other; the core ignores it.
+3. Members are upgraded one by one, so a later version does no harm. Unknown fields are ignored,
+   an unknown message raises Unheard, an unknown value counts as the one that allows least.
 """
 
 import hashlib
@@ -255,34 +255,34 @@ def put_version(version: Version | None) -> replication_pb2.Version | None:
     )
 
 
-def take_replica(said: replication_pb2.Replica) -> Replica:
+def take_replica(copy: replication_pb2.Replica) -> Replica:
     """Raises ProtocolError."""
-    bounded(len(said.unreachable), "unreachable", MAX_PEERS)
-    is_fetching = said.HasField("fetched_percent")
+    bounded(len(copy.unreachable), "unreachable", MAX_PEERS)
+    is_fetching = copy.HasField("fetched_percent")
     return Replica(
-        version=take_version(said.version) if said.HasField("version") else None,
-        known=take_version(said.known) if said.HasField("known") else None,
-        ready=said.ready,
-        lag_ms=Millis(bounded(said.lag_ms, "lag_ms", MAX_NUMBER)),
-        problem=words(said.problem, "problem"),
-        led=Term(bounded(said.led, "led", MAX_NUMBER)),
+        version=take_version(copy.version) if copy.HasField("version") else None,
+        known=take_version(copy.known) if copy.HasField("known") else None,
+        ready=copy.ready,
+        lag_ms=Millis(bounded(copy.lag_ms, "lag_ms", MAX_NUMBER)),
+        problem=words(copy.problem, "problem"),
+        led=Term(bounded(copy.led, "led", MAX_NUMBER)),
         unreachable=tuple(
             (Name(text(one.member, "unreachable")), words(one.because, "because"))
-            for one in said.unreachable
+            for one in copy.unreachable
         ),
-        warnings=fit_warnings(said.warnings),
-        fetched_percent=min(said.fetched_percent, 100) if is_fetching else None,
+        warnings=fit_warnings(copy.warnings),
+        fetched_percent=min(copy.fetched_percent, 100) if is_fetching else None,
     )
 
 
-def take_version(said: replication_pb2.Version) -> Version:
+def take_version(copy: replication_pb2.Version) -> Version:
     """Raises ProtocolError."""
-    if not said.digest or not said.sequence:
+    if not copy.digest or not copy.sequence:
         raise ProtocolError("version: sequence and digest are needed")
     return Version(
-        Term(bounded(said.term, "term of a version", MAX_NUMBER)),
-        bounded(said.sequence, "sequence of a version", MAX_NUMBER),
-        digits(said.digest, "digest of a version"),
+        Term(bounded(copy.term, "term of a version", MAX_NUMBER)),
+        bounded(copy.sequence, "sequence of a version", MAX_NUMBER),
+        digits(copy.digest, "digest of a version"),
     )
 
 
@@ -299,13 +299,13 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
     match message:
         case core.Hello():
             envelope.hello.CopyFrom(put_hello(message))
-        case core.Report(said):
-            envelope.report.CopyFrom(pb.Report(standing=put_standing(said)))
+        case core.Report(standing):
+            envelope.report.CopyFrom(pb.Report(standing=put_standing(standing)))
         case core.Alive():
             envelope.alive.CopyFrom(put_alive(message))
-        case core.AliveAck(term, sent_at, lease, said):
+        case core.AliveAck(term, sent_at, lease, standing):
             ack = pb.AliveAck(
-                term=term, sent_at=sent_at, lease_ms=lease, standing=put_standing(said)
+                term=term, sent_at=sent_at, lease_ms=lease, standing=put_standing(standing)
             )
             envelope.alive_ack.CopyFrom(ack)
         case core.Leader(term, lease, secret_hash):
@@ -320,9 +320,9 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
         case core.Vote(term, sent_at, replica):
             held = put_replica(replica) if replica else None
             envelope.vote.CopyFrom(pb.Vote(term=term, sent_at=sent_at, replica=held))
-        case core.Refused(term, refusal, said):
+        case core.Refused(term, refusal, standing):
             refused = pb.Refused(
-                term=term, refusal=REFUSAL_NAMES[refusal], standing=put_standing(said)
+                term=term, refusal=REFUSAL_NAMES[refusal], standing=put_standing(standing)
             )
             envelope.refused.CopyFrom(refused)
         case core.Withdraw(term):
@@ -403,7 +403,7 @@ def put_pool_settings(settings: PoolSettings) -> pb.PoolSettings:
 def put_hold(known: Hold) -> Held:
     return Held(
         holder=known.holder,
-        untouched=known.untouched,
+        untouched=known.is_pause,
         because=known.because,
         since=known.since,
         until=known.until,
@@ -432,8 +432,8 @@ def put_pre_vote(message: core.PreVote) -> pb.PreVote:
 
 def put_pre_vote_reply(message: core.PreVoteReply) -> pb.PreVoteReply:
     refusal = REFUSAL_NAMES[message.refusal] if message.refusal else None
-    said = put_standing(message.standing)
-    return pb.PreVoteReply(round=message.round, refusal=refusal, standing=said)
+    standing = put_standing(message.standing)
+    return pb.PreVoteReply(round=message.round, refusal=refusal, standing=standing)
 
 
 def put_send_id(message: core.VoteRequest) -> pb.SendId:
@@ -464,34 +464,34 @@ def put_proof(shown: core.DeathProof) -> pb.Proof:
     return pb.Proof(term=shown.term, leader=shown.leader, secret=shown.secret)
 
 
-def put_standing(said: core.PeerState) -> pb.Standing:
+def put_standing(standing: core.PeerState) -> pb.Standing:
     return pb.Standing(
-        role=ROLE_NAMES[said.role],
-        term=said.term,
-        leader=said.leader or "",
-        leader_heard_ms=said.leader_heard_ms,
-        known_term=said.known_term,
-        blank=said.blank,
-        mute=said.mute,
-        fit=said.fit,
-        unfit_because=put_words(said.unfit_because),
-        drained=said.drained,
-        hears=said.hears,
+        role=ROLE_NAMES[standing.role],
+        term=standing.term,
+        leader=standing.leader or "",
+        leader_heard_ms=standing.leader_heard_ms,
+        known_term=standing.known_term,
+        blank=standing.never_saw_leader,
+        mute=standing.vote_embargoed,
+        fit=standing.fit,
+        unfit_because=put_words(standing.unfit_because),
+        drained=standing.drained,
+        hears=standing.hears,
         controllee=pb.Controllee(
-            name=said.controllee.name,
-            state=STATE_NAMES[said.controllee.state],
-            pid=said.controllee.pid,
-            since=said.controllee.since,
-            restarts=said.controllee.restarts,
+            name=standing.controllee.name,
+            state=STATE_NAMES[standing.controllee.state],
+            pid=standing.controllee.pid,
+            since=standing.controllee.since,
+            restarts=standing.controllee.restarts,
         ),
-        replica=put_replica(said.replica) if said.replica else None,
-        led=said.led,
-        longest_lease_ms=said.longest_lease_ms,
-        config=put_config_id(said.config) if said.config != NO_CONFIG else None,
-        drained_because=put_words(said.drained_because),
-        unready_because=put_words(said.unready_because),
-        other_mode=said.other_mode,
-        lock=said.lock,
+        replica=put_replica(standing.replica) if standing.replica else None,
+        led=standing.led,
+        longest_lease_ms=standing.longest_lease_ms,
+        config=put_config_id(standing.config) if standing.config != NO_CONFIG else None,
+        drained_because=put_words(standing.drained_because),
+        unready_because=put_words(standing.unready_because),
+        other_mode=standing.other_mode,
+        lock=standing.lock,
     )
 
 
@@ -544,9 +544,9 @@ def take(envelope: pb.Envelope) -> core.Message:
         case "send_id":
             return take_send_id(envelope.send_id)
         case "vote":
-            said = envelope.vote
-            sent_at = millis(said.sent_at, "sent_at")
-            return core.Vote(term(said.term), sent_at, replica_within(said))
+            message = envelope.vote
+            sent_at = millis(message.sent_at, "sent_at")
+            return core.Vote(term(message.term), sent_at, replica_within(message))
         case "refused":
             return take_refused(envelope.refused)
         case "withdraw":
@@ -585,28 +585,28 @@ def take_short(envelope: pb.Envelope) -> core.Message:
 # --- From protobuf: messages ---
 
 
-def take_hello(said: pb.Hello) -> core.Hello:
-    count = len(said.identity.members) + len(said.identity.witnesses)
+def take_hello(message: pb.Hello) -> core.Hello:
+    count = len(message.identity.members) + len(message.identity.witnesses)
     if count > TERM_STRIDE:
         raise ProtocolError(f"identity: {count} voters, at most {TERM_STRIDE} are allowed")
     identity = Identity(
-        pool=text(said.identity.pool, "pool"),
-        members=tuple(Name(text(name, "members")) for name in said.identity.members),
-        witnesses=tuple(Name(text(name, "witnesses")) for name in said.identity.witnesses),
-        arbitration=choice(ARBITRATIONS, said.identity.arbitration, "arbitration"),
-        controllee=text(said.identity.controllee, "controllee", least=0),
+        pool=text(message.identity.pool, "pool"),
+        members=tuple(Name(text(name, "members")) for name in message.identity.members),
+        witnesses=tuple(Name(text(name, "witnesses")) for name in message.identity.witnesses),
+        arbitration=choice(ARBITRATIONS, message.identity.arbitration, "arbitration"),
+        controllee=text(message.identity.controllee, "controllee", least=0),
     )
     # A peer that does not say its role may be a candidate.
-    role = ROLES.get(said.role, Role.ELECTION)
+    role = ROLES.get(message.role, Role.ELECTION)
     return core.Hello(
         identity,
-        text(said.version, "version"),
-        text(said.life, "life"),
+        text(message.version, "version"),
+        text(message.life, "life"),
         role,
-        take_pool_config(said.config) if said.HasField("config") else None,
-        said.agrees,
-        take_daemon(said.replication),
-        said.double,
+        take_pool_config(message.config) if message.HasField("config") else None,
+        message.agrees,
+        take_daemon(message.replication),
+        message.double,
     )
 
 
@@ -618,103 +618,108 @@ def take_daemon(address: str) -> str:
         return ""
 
 
-def take_pool_config(said: pb.PoolConfig) -> PoolConfig:
-    before = take_pool_settings(said.before) if said.HasField("before") else None
-    written, number = take_config_id(said.id)
+def take_pool_config(message: pb.PoolConfig) -> PoolConfig:
+    before = take_pool_settings(message.before) if message.HasField("before") else None
+    written, number = take_config_id(message.id)
     if not written or not number:
         raise ProtocolError("config: without a term or a number")
-    return PoolConfig(written, number, take_pool_settings(said.now), before)
+    return PoolConfig(written, number, take_pool_settings(message.now), before)
 
 
-def take_pool_settings(said: pb.PoolSettings) -> PoolSettings:
-    members = tuple(Name(text(name, "members")) for name in said.members)
-    witnesses = tuple(Name(text(name, "witnesses")) for name in said.witnesses)
-    voters, seats = members + witnesses, tuple(said.seats)
+def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
+    members = tuple(Name(text(name, "members")) for name in message.members)
+    witnesses = tuple(Name(text(name, "witnesses")) for name in message.witnesses)
+    voters, seats = members + witnesses, tuple(message.seats)
     if not members or len(set(voters)) < len(voters) or len(set(seats)) != len(voters):
         raise ProtocolError("config: no list of members, each with a seat of its own")
     if len(seats) > len(voters) or max(seats) >= TERM_STRIDE:
         raise ProtocolError(f"config: seats {seats}, at most {TERM_STRIDE - 1} can be")
-    held = take_hold(said.hold) if said.HasField("hold") else None
+    held = take_hold(message.hold) if message.HasField("hold") else None
     if held and held.holder not in members:
         raise ProtocolError(f"config: held by {held.holder}, which is no member")
-    return PoolSettings(members, witnesses, seats, lease(said.lease_ms), held)
+    return PoolSettings(members, witnesses, seats, lease(message.lease_ms), held)
 
 
-def take_hold(said: Held) -> Hold:
-    times = (said.since, said.until, said.asked_at)
+def take_hold(message: Held) -> Hold:
+    times = (message.since, message.until, message.asked_at)
     since, until, asked_at = (bounded(at, "time of the hold", MAX_NUMBER) for at in times)
-    because = words(said.because, "reason of the hold")
+    because = words(message.because, "reason of the hold")
     return Hold(
-        Name(text(said.holder, "holder")), said.untouched, because, since, until, Millis(asked_at)
+        Name(text(message.holder, "holder")),
+        message.untouched,
+        because,
+        since,
+        until,
+        Millis(asked_at),
     )
 
 
-def take_config_id(said: pb.ConfigId) -> ConfigId:
+def take_config_id(message: pb.ConfigId) -> ConfigId:
     """An absent one is NO_CONFIG."""
-    return term(said.term), bounded(said.number, "number of the config", MAX_NUMBER)
+    return term(message.term), bounded(message.number, "number of the config", MAX_NUMBER)
 
 
-def take_alive(said: pb.Alive) -> core.Alive:
+def take_alive(message: pb.Alive) -> core.Alive:
     return core.Alive(
-        term(said.term),
-        millis(said.sent_at, "sent_at"),
-        lease(said.lease_ms),
-        digits(said.secret_hash, "secret_hash"),
-        take_standing(said),
+        term(message.term),
+        millis(message.sent_at, "sent_at"),
+        lease(message.lease_ms),
+        digits(message.secret_hash, "secret_hash"),
+        take_standing(message),
     )
 
 
-def take_alive_ack(said: pb.AliveAck) -> core.AliveAck:
+def take_alive_ack(message: pb.AliveAck) -> core.AliveAck:
     return core.AliveAck(
-        term(said.term),
-        millis(said.sent_at, "sent_at"),
-        millis(said.lease_ms, "lease_ms"),
-        take_standing(said),
+        term(message.term),
+        millis(message.sent_at, "sent_at"),
+        millis(message.lease_ms, "lease_ms"),
+        take_standing(message),
     )
 
 
-def take_leader(said: pb.Leader) -> core.Leader:
+def take_leader(message: pb.Leader) -> core.Leader:
     return core.Leader(
-        term(said.term), lease(said.lease_ms), digits(said.secret_hash, "secret_hash")
+        term(message.term), lease(message.lease_ms), digits(message.secret_hash, "secret_hash")
     )
 
 
-def take_pre_vote(said: pb.PreVote) -> core.PreVote:
+def take_pre_vote(message: pb.PreVote) -> core.PreVote:
     return core.PreVote(
-        millis(said.round, "round"),
-        take_leadership(said.silent) if said.HasField("silent") else None,
-        take_proof(said.proof) if said.HasField("proof") else None,
-        take_standing(said),
+        millis(message.round, "round"),
+        take_leadership(message.silent) if message.HasField("silent") else None,
+        take_proof(message.proof) if message.HasField("proof") else None,
+        take_standing(message),
     )
 
 
-def take_pre_vote_reply(said: pb.PreVoteReply) -> core.PreVoteReply:
-    refusal = refusal_of(said.refusal) if said.refusal else None
-    return core.PreVoteReply(millis(said.round, "round"), refusal, take_standing(said))
+def take_pre_vote_reply(message: pb.PreVoteReply) -> core.PreVoteReply:
+    refusal = refusal_of(message.refusal) if message.refusal else None
+    return core.PreVoteReply(millis(message.round, "round"), refusal, take_standing(message))
 
 
-def take_send_id(said: pb.SendId) -> core.VoteRequest:
+def take_send_id(message: pb.SendId) -> core.VoteRequest:
     return core.VoteRequest(
-        term(said.term),
-        millis(said.sent_at, "sent_at"),
-        lease(said.lease_ms),
-        digits(said.secret_hash, "secret_hash"),
-        take_proof(said.proof) if said.HasField("proof") else None,
-        take_config_id(said.config),
+        term(message.term),
+        millis(message.sent_at, "sent_at"),
+        lease(message.lease_ms),
+        digits(message.secret_hash, "secret_hash"),
+        take_proof(message.proof) if message.HasField("proof") else None,
+        take_config_id(message.config),
     )
 
 
-def take_refused(said: pb.Refused) -> core.Refused:
-    refusal = refusal_of(said.refusal)
-    return core.Refused(term(said.term), refusal, take_standing(said))
+def take_refused(message: pb.Refused) -> core.Refused:
+    refusal = refusal_of(message.refusal)
+    return core.Refused(term(message.term), refusal, take_standing(message))
 
 
-def take_resign(said: pb.Resign) -> core.Resign:
-    if not said.HasField("proof"):
+def take_resign(message: pb.Resign) -> core.Resign:
+    if not message.HasField("proof"):
         raise ProtocolError("proof: missing")
-    successor = named(said.successor, "successor") if said.successor else None
-    because = words(said.because, "because")
-    return core.Resign(take_proof(said.proof), successor, because, said.planned)
+    successor = named(message.successor, "successor") if message.successor else None
+    because = words(message.because, "because")
+    return core.Resign(take_proof(message.proof), successor, because, message.planned)
 
 
 # --- From protobuf: parts of messages ---
@@ -725,36 +730,38 @@ Standing = pb.Report | pb.Alive | pb.AliveAck | pb.PreVote | pb.PreVoteReply | p
 def take_standing(within: Standing) -> core.PeerState:
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")
-    return said_of_itself(within.standing.SerializeToString())
+    return standing_in(within.standing.SerializeToString())
 
 
 @lru_cache(maxsize=TERM_STRIDE)
-def said_of_itself(data: bytes) -> core.PeerState:
+def standing_in(data: bytes) -> core.PeerState:
     """Decode a peer's state. The result is cached, as a peer mostly repeats itself."""
-    said = pb.Standing.FromString(data)
-    if len(said.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
-        raise ProtocolError(f"hears: {len(said.hears)} names, at most {2 * TERM_STRIDE} can be")
+    standing = pb.Standing.FromString(data)
+    if len(standing.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
+        raise ProtocolError(f"hears: {len(standing.hears)} names, at most {2 * TERM_STRIDE} can be")
     return core.PeerState(
-        role=choice(ROLES, said.role, "role", Role.ELECTION),
-        term=term(said.term),
-        leader=named(said.leader, "leader") if said.leader else None,
-        leader_heard_ms=millis(said.leader_heard_ms, "leader_heard_ms"),
-        known_term=term(said.known_term, "known_term"),
-        blank=said.blank,
-        mute=said.mute,
-        fit=said.fit,
-        unfit_because=words(said.unfit_because, "unfit_because"),
-        drained=said.drained,
-        hears=tuple(named(name, "hears") for name in said.hears),
-        controllee=take_controllee(said.controllee),
-        replica=replica_within(said),
-        led=term(said.led, "led"),
-        longest_lease_ms=Millis(bounded(said.longest_lease_ms, "longest_lease_ms", MAX_LEASE_MS)),
-        config=take_config_id(said.config),
-        drained_because=words(said.drained_because, "drained_because"),
-        unready_because=words(said.unready_because, "unready_because"),
-        other_mode=said.other_mode,
-        lock=text(said.lock, "lock", least=0),
+        role=choice(ROLES, standing.role, "role", Role.ELECTION),
+        term=term(standing.term),
+        leader=named(standing.leader, "leader") if standing.leader else None,
+        leader_heard_ms=millis(standing.leader_heard_ms, "leader_heard_ms"),
+        known_term=term(standing.known_term, "known_term"),
+        never_saw_leader=standing.blank,
+        vote_embargoed=standing.mute,
+        fit=standing.fit,
+        unfit_because=words(standing.unfit_because, "unfit_because"),
+        drained=standing.drained,
+        hears=tuple(named(name, "hears") for name in standing.hears),
+        controllee=take_controllee(standing.controllee),
+        replica=replica_within(standing),
+        led=term(standing.led, "led"),
+        longest_lease_ms=Millis(
+            bounded(standing.longest_lease_ms, "longest_lease_ms", MAX_LEASE_MS)
+        ),
+        config=take_config_id(standing.config),
+        drained_because=words(standing.drained_because, "drained_because"),
+        unready_because=words(standing.unready_because, "unready_because"),
+        other_mode=standing.other_mode,
+        lock=text(standing.lock, "lock", least=0),
     )
 
 
@@ -763,23 +770,23 @@ def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:
     return take_replica(within.replica) if within.HasField("replica") else None
 
 
-def take_controllee(said: pb.Controllee) -> core.Controllee:
+def take_controllee(message: pb.Controllee) -> core.Controllee:
     return core.Controllee(
-        name=text(said.name, "controllee", least=0),
-        state=choice(STATES, said.state, "controllee's state", ControlleeState.STOPPING),
-        pid=said.pid,
-        since=text(said.since, "since", least=0),
-        restarts=said.restarts,
+        name=text(message.name, "controllee", least=0),
+        state=choice(STATES, message.state, "scheduler's state", ControlleeState.STOPPING),
+        pid=message.pid,
+        since=text(message.since, "since", least=0),
+        restarts=message.restarts,
     )
 
 
-def take_leadership(said: pb.Leadership) -> Leadership:
-    return Leadership(term(said.term), named(said.leader, "leader"))
+def take_leadership(message: pb.Leadership) -> Leadership:
+    return Leadership(term(message.term), named(message.leader, "leader"))
 
 
-def take_proof(said: pb.Proof) -> core.DeathProof:
-    secret = digits(said.secret, "secret")
-    return core.DeathProof(term(said.term), named(said.leader, "leader"), secret)
+def take_proof(message: pb.Proof) -> core.DeathProof:
+    secret = digits(message.secret, "secret")
+    return core.DeathProof(term(message.term), named(message.leader, "leader"), secret)
 
 
 def term(number: int, what: str = "term") -> Term:

@@ -1,7 +1,7 @@
 """Shows this member in HTCondor's collectors, as condor_had does: `condor_status -subsystem had`.
 
-Law: nothing waits for a collector. HTCondor's own condor_advertise sends the ad, beside the event
-     loop. A dead collector delays the next ad, a missing program sends none.
+Nothing waits for a collector. HTCondor's own condor_advertise sends the ad, beside the event
+loop. A dead collector delays the next ad, a missing program sends none.
 """
 
 import asyncio
@@ -137,12 +137,12 @@ class CollectorAd(Observer):
         ) as process:
             self._process = process
             try:
-                said, because = process.communicate(ad, LIMIT)
+                output, because = process.communicate(ad, LIMIT)
             except subprocess.TimeoutExpired:
                 process.kill()
                 return "", f"no end within {LIMIT:g} s"
         last = printable(because.strip().rpartition("\n")[2][:200])
-        return said, (last or f"exit code {process.returncode}") if process.returncode else ""
+        return output, (last or f"exit code {process.returncode}") if process.returncode else ""
 
 
 # --- the ad ---

@@ -1,6 +1,6 @@
 """The history: one JSON line per change, with term, cause and reason; `hadelect history` reads it.
 
-Law: like the log, it is written by a thread of its own and never delays anything else.
+Like the log, it is written by a thread of its own and never delays anything else.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from json import dumps
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from hadelect.core.effects import Emit
 from hadelect.core.frozen import dataclass
 from hadelect.core.vocabulary import Role
 from hadelect.runtime.telemetry.log import RotatingFile, Writer, ends_a_line, old_name
@@ -22,6 +23,21 @@ FILE = "history"  # In the state directory.
 # The format of a line; a line without `format` has this one. The number rises when an existing key
 # changes its meaning. New keys need no new number.
 FORMAT = 1
+
+
+def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[str, object]:
+    """A line of the history. Programs read `event`; `because` is its sentence, for people."""
+    return {
+        "time": time,
+        "member": member,
+        "term": effect.term,
+        "role": effect.role.value,
+        "was": effect.was.value if effect.was else None,
+        "cause": effect.cause.value if effect.cause else None,
+        "because": effect.because,
+        "operator": operator or None,
+        "event": effect.event.as_dict(),
+    }
 
 
 class History:
@@ -62,10 +78,10 @@ class History:
 
 # --- Reading the history, from a given place on, even after the file was rotated ---
 #
-# Law 1: a damaged line is skipped and counted. A line without an end is left for the next read.
-# Law 2: a place is (inode, offset). It stays valid after a rotation and a restart of the daemon.
-# Law 3: the daemon reads in a thread of its own, for one reader at a time. So a disk that hangs
-#        delays only readers.
+# 1. A damaged line is skipped and counted. A line without an end is left for the next read.
+# 2. A place is (inode, offset). It stays valid after a rotation and a restart of the daemon.
+# 3. The daemon reads in a thread of its own, for one reader at a time. So a disk that hangs
+#    delays only readers.
 
 LIMIT = 1_000_000  # Bytes per read; far less than a gRPC message may hold.
 LINE_START = b'{"time":"'

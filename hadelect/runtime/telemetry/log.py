@@ -1,4 +1,4 @@
-"""The log of one member: lines for people, as text or JSON, and the controllee's output."""
+"""The log of one member: lines for people, as text or JSON, and the scheduler's output."""
 
 import asyncio
 import contextlib
@@ -21,8 +21,8 @@ from hadelect.runtime.clock import stamp_at
 
 # --- Lines that a remote peer can trigger are rate-limited ---
 #
-# Law: the first BURST lines are logged at once, then one every EACH_SECONDS. Lines in between are
-#      left out and counted, but the last one is always logged in the end.
+# The first BURST lines are logged at once, then one every EACH_SECONDS. Lines in between are
+# left out and counted, but the last one is always logged in the end.
 
 BURST = 8
 EACH_SECONDS = 10.0
@@ -71,9 +71,9 @@ def and_more(text: str, left_out: int) -> str:
 
 # --- The log: one line per change, text or JSON, to stderr or to a file with rotation ---
 #
-# Law: no caller ever waits. Lines go through a queue of limited length to a thread of their own. So
-#      a full disk, a hung file system or a slow reader of stderr costs lines (which are counted),
-#      not time.
+# No caller ever waits. Lines go through a queue of limited length to a thread of their own. So
+# a full disk, a hung file system or a slow reader of stderr costs lines (which are counted),
+# not time.
 
 QUEUED = 2_000  # Lines that may wait for a slow or full disk.
 SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
@@ -171,7 +171,7 @@ def fields_of(record: logging.LogRecord) -> Mapping[str, object]:
 
 
 class TextFormat(logging.Formatter):
-    """Makes one line of each message, whatever text the controllee, a hook or a peer put in it."""
+    """Makes one line of each message, whatever text the scheduler, a hook or a peer put in it."""
 
     def format(self, record: logging.LogRecord) -> str:
         mark = "" if record.levelno < logging.WARNING else "warning: "
@@ -353,7 +353,7 @@ class Log:
         self._logger.warning("%s", text, extra={"fields": fields})
 
     def output(self, source: str, line: str) -> None:
-        """Log one line of the controllee's output, with the name of its source."""
+        """Log one line of the scheduler's output, with the name of its source."""
         self._logger.info("%s: %s", source, line, extra={"fields": {"source": source}})
 
     def close(self) -> None:
@@ -362,10 +362,10 @@ class Log:
         self._writer.stop_within(1.0)
 
 
-# --- The controllee's stdout and stderr, line by line ---
+# --- The scheduler's stdout and stderr, line by line ---
 #
-# 1. However much the controllee writes, one chunk of each stream is read per turn of the loop. If
-#    the reader falls behind, only the controllee waits.
+# 1. However much the scheduler writes, one chunk of each stream is read per turn of the loop. If
+#    the reader falls behind, only the scheduler waits.
 # 2. A line longer than a chunk comes in pieces. The last line may lack its newline.
 
 CHUNK_BYTES = 4096

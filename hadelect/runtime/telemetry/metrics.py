@@ -1,9 +1,9 @@
 """Prometheus metrics of one member. They include its peers, so that one standby alone can raise
 alarms.
 
-Law 1: counters are increased when something happens; most gauges are read from a snapshot at
-       each scrape.
-Law 2: users rely on the names and labels: do not change them.
+1. Counters are increased when something happens; most gauges are read from a snapshot at
+   each scrape.
+2. Users rely on the names and labels: do not change them.
 """
 
 from collections.abc import Callable
@@ -88,7 +88,7 @@ class Metrics:
         )
         self.failover = Histogram(
             "hadelect_failover_seconds",
-            "From the last sign of the old leader to our controllee running.",
+            "From the last sign of the old leader to our scheduler running.",
             buckets=FAILOVER_BUCKETS,
             registry=self.registry,
         )
@@ -106,8 +106,8 @@ class Metrics:
         self.members_fit = gauge("members_fit", "Members that could lead, this one included.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
         self.lease_remaining = gauge("lease_remaining_seconds", "Authority left; 0 if not leading.")
-        self.controllee_up = gauge("controllee_up", "1 while our controllee runs.")
-        self.stop_failed = gauge("stop_failed", "1 while our controllee cannot be killed.")
+        self.controllee_up = gauge("controllee_up", "1 while our scheduler runs.")
+        self.stop_failed = gauge("stop_failed", "1 while our scheduler cannot be killed.")
         self.foreign = gauge(
             "foreign_controllee", "1 while a scheduler runs here that hadelect did not start."
         )
@@ -139,7 +139,7 @@ class Metrics:
         self.peer_term = gauge("peer_term", "The term that the peer leads or follows.", "peer")
         self.peer_fit = gauge("peer_fit", "1 if the peer could lead.", "peer")
         self.peer_drained = gauge("peer_drained", "1 if the peer is drained.", "peer")
-        self.peer_controllee_up = gauge("peer_controllee_up", "1 if its controllee runs.", "peer")
+        self.peer_controllee_up = gauge("peer_controllee_up", "1 if its scheduler runs.", "peer")
         self.peer_stop_failed = gauge("peer_stop_failed", "1 if it cannot be killed there.", "peer")
 
     # --- counted when it happens ---
@@ -150,7 +150,7 @@ class Metrics:
     def lag(self, seconds: float) -> None:
         self.loop_lag.observe(max(0.0, seconds))
 
-    def told(self, emit: Emit) -> None:
+    def count_event(self, emit: Emit) -> None:
         """Count what the core reports to people."""
         if emit.cause is None:
             return
@@ -164,7 +164,7 @@ class Metrics:
             self.elections.labels(cause).inc()
 
     def stepped(self, old: State, new: State) -> None:
-        """After every step, count the controllee's restarts and failures, and measure the time
+        """After every step, count the scheduler's restarts and failures, and measure the time
         without a leader.
         """
         if new.controllee.restarts > self._restarts and new.leading is not None:
@@ -223,25 +223,25 @@ class Metrics:
         self.members_fit.set(fit_members(rules, state, now))
         self.redundancy.set(failures_left(rules, state, now))
 
-    def _peer(self, name: Name, said: PeerState | None) -> None:
-        state = said.controllee.state if said else ControlleeState.STOPPED
-        self.peer_leads.labels(name).set(said is not None and said.role is Role.LEADER)
-        self.peer_term.labels(name).set(said.term if said else 0)
-        self.peer_drained.labels(name).set(said is not None and said.drained)
+    def _peer(self, name: Name, standing: PeerState | None) -> None:
+        state = standing.controllee.state if standing else ControlleeState.STOPPED
+        self.peer_leads.labels(name).set(standing is not None and standing.role is Role.LEADER)
+        self.peer_term.labels(name).set(standing.term if standing else 0)
+        self.peer_drained.labels(name).set(standing is not None and standing.drained)
         self.peer_controllee_up.labels(name).set(state is ControlleeState.RUNNING)
         self.peer_stop_failed.labels(name).set(state is ControlleeState.STOP_FAILED)
 
 
 def cannot_be_killed(state: State) -> bool:
-    """Whether our controllee, or one of an earlier process, cannot be killed."""
+    """Whether our scheduler, or one of an earlier process, cannot be killed."""
     stuck = state.controllee.state is ControlleeState.STOP_FAILED
     return stuck or bool(state.fitness.leftover)
 
 
 # --- Metrics of replicated state: our copy, the peers' copies, the replication daemon's counts ---
 #
-# Law: users rely on the names. Gauges are read from a snapshot; an unknown value is NaN, not 0. The
-#      replication daemon counts from its own start; the counters here go on when it restarts.
+# Users rely on the names. Gauges are read from a snapshot; an unknown value is NaN, not 0. The
+# replication daemon counts from its own start; the counters here go on when it restarts.
 
 NOTHING = Replica()
 
@@ -254,7 +254,7 @@ class ReplicaMetrics:
         self._term = gauge("replica_term", "Of the version that our copy of the state holds.")
         self._sequence = gauge("replica_sequence", "Of that version, within its term.")
         self._lag = gauge("replica_lag_seconds", "What a promotion of this member could lose.")
-        self._problem = gauge("replica_problem", "1: no controllee should be started on our copy.")
+        self._problem = gauge("replica_problem", "1: no scheduler should be started on our copy.")
         self._asides = gauge("replica_asides", "Copies that lost a conflict and are kept here.")
         self._alarming_asides = gauge(
             "replica_asides_alarming", "Saved copies here that may hold lost changes."
@@ -315,12 +315,12 @@ class ReplicaMetrics:
         if state.replica is None:
             return
         for peer in state.peers:
-            said = copy_of(state, peer, now) if reaches(rules, peer, now) else None
-            self._peer_lag.labels(peer.name).set(said.lag_ms / 1000 if said else nan)
-            self._peer_problem.labels(peer.name).set(bool(said.problem) if said else nan)
-            self._peer_warnings.labels(peer.name).set(len(said.warnings) if said else nan)
+            copy = copy_of(state, peer, now) if reaches(rules, peer, now) else None
+            self._peer_lag.labels(peer.name).set(copy.lag_ms / 1000 if copy else nan)
+            self._peer_problem.labels(peer.name).set(bool(copy.problem) if copy else nan)
+            self._peer_warnings.labels(peer.name).set(len(copy.warnings) if copy else nan)
             cut = bool(no_link(rules, state, peer.name))
-            self._peer_unreachable.labels(peer.name).set(cut if said else nan)
+            self._peer_unreachable.labels(peer.name).set(cut if copy else nan)
 
 
 def more(before: int, now: int) -> int:

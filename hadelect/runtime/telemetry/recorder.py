@@ -1,12 +1,12 @@
 """The flight recorder: keeps what the core was told and what it decided, in a ring of files of
 limited size.
 
-Law 1: the event loop only appends to a list. A thread encodes, compresses and writes.
-Law 2: only whole blocks are written. A block covers some seconds, less after a change of role. It
-       is a gzip member of JSON lines: `zcat` reads a file, and a damaged end costs only the last
-       block.
-Law 3: if a block cannot be kept (a full or hung disk), it is dropped and nobody waits. The next
-       file begins with everything that the member knows, so that each file can be replayed alone.
+1. The event loop only appends to a list. A thread encodes, compresses and writes.
+2. Only whole blocks are written. A block covers some seconds, less after a change of role. It
+   is a gzip member of JSON lines: `zcat` reads a file, and a damaged end costs only the last
+   block.
+3. If a block cannot be kept (a full or hung disk), it is dropped and nobody waits. The next
+   file begins with everything that the member knows, so that each file can be replayed alone.
 """
 
 import errno
@@ -29,9 +29,9 @@ from hadelect.core.record import (
     Beginning,
     Foreign,
     Head,
-    Line,
     NewerFormat,
     NewRules,
+    RecordLine,
     Snapshot,
     decode_line,
     digest,
@@ -75,7 +75,7 @@ class Block:
     continues: bool = True  # The previous block was kept.
     entries: list[Entry] = field(default_factory=list)
 
-    def lines(self) -> Iterator[Line]:
+    def lines(self) -> Iterator[RecordLine]:
         if self.beginning is not None:
             yield self.beginning
         for entry in self.entries:
@@ -191,7 +191,7 @@ class Ring:
     def _write(self, block: Block) -> None:
         """Raises OSError. In that case the next block begins a new file."""
         file = self._file
-        opening: list[Line] = []
+        opening: list[RecordLine] = []
         if file is None or not block.continues or self._is_full(file):
             self._shut()
             file = self._file = self._next_file()
@@ -206,7 +206,7 @@ class Ring:
         if file.write(packed) != len(packed):
             raise OSError(errno.ENOSPC, "the disk is full")
 
-    def _compressed(self, lines: list[Line]) -> bytes:
+    def _compressed(self, lines: list[RecordLine]) -> bytes:
         packer = zlib.compressobj(wbits=31)
         parts = []
         for number, line in enumerate(lines):
@@ -266,7 +266,7 @@ class Flight:
         self.path = path
         self.torn = ""
 
-    def lines(self) -> Iterator[tuple[int, Line | Foreign]]:
+    def lines(self) -> Iterator[tuple[int, RecordLine | Foreign]]:
         """Raises Unreadable, OSError."""
         rest, number = b"", 0
         for piece in self._pieces():
@@ -277,7 +277,7 @@ class Flight:
         if rest and not self.torn:
             self.torn = f"line {number + 1} has no end"
 
-    def _line(self, number: int, text: bytes) -> Line | Foreign:
+    def _line(self, number: int, text: bytes) -> RecordLine | Foreign:
         try:
             return decode_line(text.decode())
         except NewerFormat as error:

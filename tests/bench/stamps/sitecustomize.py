@@ -1,7 +1,7 @@
 """Stamps on the way of a failover: found by Python at the start of every process that has this
 directory on its PYTHONPATH, which only tests/bench/anatomy.py gives them.
 
-Law: a stamp is one line `ns stage` of CLOCK_MONOTONIC, appended to `stamps` beside the member's
+A stamp is one line `ns stage` of CLOCK_MONOTONIC, appended to `stamps` beside the member's
 configuration; a stage is stamped when its function is entered. Nothing else changes.
 """
 

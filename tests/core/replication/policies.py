@@ -1,7 +1,7 @@
 """A few replication daemons on a table: real policies; files, streams and HADs by hand.
 
 Content is the set of writes that are in it. Referees watch every step: nothing is replaced that is
-not contained in what comes or kept aside, nothing is installed while a controllee runs, and one
+not contained in what comes or kept aside, nothing is installed while a scheduler runs, and one
 place has one content.
 """
 
@@ -17,7 +17,7 @@ from hadelect.core.replication.records import Provenance, shifted
 from hadelect.core.replication.state import ReplicationRules, State
 from hadelect.core.versions import (
     BreakCause,
-    Line,
+    Lineage,
     Replica,
     Version,
     as_break,
@@ -55,10 +55,10 @@ class Disk:
     """What outlives the daemon."""
 
     live: Content | None = EMPTY  # None: missing.
-    held: Line | None = None
+    held: Lineage | None = None
     kept: dict[Version, Content] = field(default_factory=dict)
     torn: bool = False  # What is held is not whole here any more.
-    received: Line | None = None
+    received: Lineage | None = None
     asides: list[Content] = field(default_factory=list)
     saves: list[Save] = field(default_factory=list)  # Of each of `asides`.
     no_room_to_save: bool = False
@@ -139,7 +139,10 @@ class Daemon:
     def announce(self, effect: effects.Announce) -> None:
         self.announced.append(effect)
         pool = self.pool
-        if frozenset({self.name, effect.to}) in pool.streams and self.name not in pool.mute:
+        if (
+            frozenset({self.name, effect.to}) in pool.streams
+            and self.name not in pool.vote_embargoed
+        ):
             self.pool.words.append((self.name, effect.to, effect.advert))
 
     def report(self, effect: effects.Report) -> None:
@@ -215,7 +218,7 @@ class Daemon:
         disk = self.disk
         held = disk.kept[disk.held.version] if disk.held else EMPTY
         match effect:
-            case effects.Look():
+            case effects.Scan():
                 missing = "gone" if not disk.live and held else ""
                 dirty = (disk.live or EMPTY) != held
                 disk.other_directory &= dirty
@@ -223,9 +226,9 @@ class Daemon:
                     UNKNOWN_MS if disk.live is None else Millis(self.pool.now - disk.changed_at)
                 )
                 other = disk.other_directory
-                return events.Looked(effect.id, dirty, missing, self.writing, other, changed)
-            case effects.Mark():
-                return events.Marked(effect.id, self.hold(self.next(effect, held), held))
+                return events.Scanned(effect.id, dirty, missing, self.writing, other, changed)
+            case effects.OpenTerm():
+                return events.TermOpened(effect.id, self.hold(self.next(effect, held), held))
             case effects.Snapshot():
                 return self.snapped(effect, held)
             case effects.Fetch():
@@ -235,7 +238,7 @@ class Daemon:
             case effects.Restore():
                 return self.restored(effect)
 
-    def hold(self, line: Line, content: Content) -> Line:
+    def hold(self, line: Lineage, content: Content) -> Lineage:
         assert line.version.digest == digest_of(content)
         self.pool.taken(line.version)
         self.disk.held, self.disk.kept[line.version] = line, content
@@ -243,10 +246,10 @@ class Daemon:
 
     def next(
         self,
-        effect: effects.Mark | effects.Snapshot | effects.Restore,
+        effect: effects.OpenTerm | effects.Snapshot | effects.Restore,
         content: Content,
         gap: BreakCause | None = None,
-    ) -> Line:
+    ) -> Lineage:
         return as_break(
             continued(effect.onto, effect.term, digest_of(content), self.disk.number), gap
         )
@@ -296,7 +299,7 @@ class Daemon:
         if effect.line not in {disk.received, disk.held}:
             return events.Failed(effect.id, events.Failure.GONE, "it was not received")
         if self.writing:
-            return events.Failed(effect.id, events.Failure.LOCKED, "a controllee runs")
+            return events.Failed(effect.id, events.Failure.LOCKED, "a scheduler runs")
         if disk.torn:
             return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
         new = disk.kept[effect.line.version]
@@ -316,7 +319,7 @@ class Daemon:
     def restored(self, effect: effects.Restore) -> events.Event:
         disk = self.disk
         if self.writing:
-            return events.Failed(effect.id, events.Failure.LOCKED, "a controllee runs")
+            return events.Failed(effect.id, events.Failure.LOCKED, "a scheduler runs")
         held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
         match effect.source:
             case None:
@@ -340,7 +343,7 @@ class Pool:
         self.streams: set[frozenset[Name]] = set()
         self.words: list[tuple[Name, Name, Advert]] = []
         self.running: set[Name] = set()
-        self.mute: set[Name] = set()  # Their words are lost, though their streams are up.
+        self.vote_embargoed: set[Name] = set()  # Their words are lost, though their streams are up.
         self.places: dict[tuple[int, int], str] = {}
         self.disks = {name: Disk() for name in self.names}
         self.daemons: dict[Name, Daemon] = {}
@@ -461,9 +464,9 @@ class Pool:
         """All HADs know the leader."""
         since = self.elected.setdefault(number, self.now)
         for name, one in self.daemons.items():
-            told = events.Told(leader, number)
+            told = events.LeaderUpdate(leader, number)
             if name == leader:
-                told = events.Told(leader, number, True, started, stopped, since)
+                told = events.LeaderUpdate(leader, number, True, started, stopped, since)
             one.feed(told)
 
     def prepare(
@@ -505,19 +508,19 @@ class Pool:
         self.run()
 
     def end(self) -> None:
-        """The controllee ends, and nobody leads."""
+        """The scheduler ends, and nobody leads."""
         self.running.clear()
         self.tell(None)
         self.run()
 
     def pause(self, name: Name, number: Term) -> None:
-        """The controllee ends, and its member goes on leading."""
+        """The scheduler ends, and its member goes on leading."""
         self.running.discard(name)
         self.tell(name, number, stopped=True)
         self.run()
 
     def ask_again(self, name: Name, number: Term) -> effects.ErrandDone | None:
-        """A leader whose controllee has ended asks for its state; None: no answer yet."""
+        """A leader whose scheduler has ended asks for its state; None: no answer yet."""
         self.serial += 1
         self.daemons[name].feed(events.Prepare(self.serial, number))
         self.run()
@@ -532,7 +535,7 @@ class Pool:
         self.run_controllee(name, number)
 
     def flush(self, name: Name, number: Term, successor: Name | None) -> effects.ErrandDone | None:
-        """The controllee is dead."""
+        """The scheduler is dead."""
         self.running.discard(name)
         self.serial += 1
         self.daemons[name].feed(events.Flush(self.serial, number, successor))

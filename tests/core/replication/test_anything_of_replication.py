@@ -4,7 +4,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Fetch, Install, Look, Mark, Restore, Snapshot
+from hadelect.core.replication.effects import Fetch, Install, OpenTerm, Restore, Scan, Snapshot
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
@@ -22,7 +22,7 @@ MOVES = st.tuples(
     ),
     WHO,
 )
-KINDS = (Look, Mark, Snapshot, Fetch, Install, Restore)
+KINDS = (Scan, OpenTerm, Snapshot, Fetch, Install, Restore)
 
 
 class Player:
@@ -178,7 +178,7 @@ class Player:
             leads = self.leader == who
             stopped = leads and self.paused
             started = stopped or (leads and who in self.pool.running)
-            told = events.Told(self.leader, self.term, leads, started, stopped)
+            told = events.LeaderUpdate(self.leader, self.term, leads, started, stopped)
             self.pool.daemons[who].feed(told)
 
     def crash(self, who: Name) -> None:

@@ -3,9 +3,9 @@
 import pytest
 
 from hadelect.core.events import ReplicaChanged
-from hadelect.core.replica_gate import told_of
+from hadelect.core.replica_gate import leader_update
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Fetch, Install, Mark, Matter, Snapshot
+from hadelect.core.replication.effects import Fetch, Install, Matter, OpenTerm, Snapshot
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
@@ -20,7 +20,7 @@ def started_on_nothing() -> Pool:
     """B leads with an operator's consent; what it writes (nothing) cannot be made a version."""
     pool = bereft()
     daemon = pool.daemons[B]
-    daemon.fails |= {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    daemon.fails |= {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     daemon.feed(events.Accept(5, "begin anew (ann)", empty=True))
     assert answered(pool, B, 2)[0]
     pool.run_controllee(B, SECOND)
@@ -54,7 +54,7 @@ def test_a_restart_of_what_began_on_nothing_needs_no_consent_of_its_own() -> Non
 
 @pytest.mark.parametrize("what", ["loss", "empty"])
 def test_consent_is_for_the_next_start_not_for_what_runs(what: str) -> None:
-    """Refused while a controllee runs here. Given before, its versions leave it alone."""
+    """Refused while a scheduler runs here. Given before, its versions leave it alone."""
     pool = leading()
     daemon = pool.daemons[A]
     accept = events.Accept(5, "whatever comes", loss=what == "loss", empty=what == "empty")
@@ -77,7 +77,7 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     way = "`hadelect restart` brings 64.2 back"
     assert daemon.replica.problem == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
-    assert daemon.answers[-1].text.endswith(f"a controllee runs here; {way}")
+    assert daemon.answers[-1].text.endswith(f"a scheduler runs here; {way}")
     pool.wait(10_000)
     assert pool.live(B) == pool.live(C) == [1]
     pool.pause(A, FIRST)
@@ -124,7 +124,7 @@ def test_what_was_before_a_start_on_nothing_is_kept_aside() -> None:
     pool.run_controllee(B, SECOND)
     pool.write(B, 7)
     pool.start(C)
-    pool.daemons[C].feed(events.Told(B, SECOND))
+    pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [7]
     assert pool.disks[C].asides == [frozenset({1})]
@@ -174,11 +174,11 @@ def test_a_restart_in_the_same_leadership_waits_for_nobody() -> None:
     pool = leading()
     pool.daemons[A].write(2, seen=False)
     crashed(pool)
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.UNSTABLE}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.UNSTABLE}
     pool.run_controllee(B, SECOND)
     pool.write(B, 7)
     pool.start(A)
-    pool.daemons[A].feed(events.Told(B, SECOND))
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
     pool.run()
     assert pool.version(A) == f"{FIRST}.3"
     pool.running.discard(B)
@@ -213,7 +213,7 @@ def test_what_is_read_at_the_end_of_a_leadership_is_not_all_of_it() -> None:
     assert isinstance(pool.daemons[A].work[0], Snapshot)
     pool.daemons[A].fails[Snapshot] = Failure.DISK
     taken = pool.daemons[A].work.pop()
-    pool.daemons[A].feed(events.Told(None))
+    pool.daemons[A].feed(events.LeaderUpdate(None))
     pool.daemons[A].feed(events.Snapped(taken.id, None))
     assert pool.daemons[A].state.live.dirty
     pool.daemons[A].fails.clear()
@@ -233,7 +233,7 @@ def test_a_copy_that_was_just_deleted_is_looked_at_before_the_start() -> None:
 
 
 def test_what_was_just_written_is_a_version_before_a_restart() -> None:
-    """Seed 99, of its own controllee: nothing waits for quiet once that is dead."""
+    """Seed 99, of its own scheduler: nothing waits for quiet once that is dead."""
     pool = leading()
     pool.daemons[A].write(2, settled=False)
     pool.running.discard(A)
@@ -322,7 +322,7 @@ def test_a_copy_of_the_first_life_of_a_term(writes: int) -> None:
 
 
 def test_the_survivor_of_a_split_brain_that_leaves_at_once() -> None:
-    """Seed 5340: its controllee is dead when it gets its new term; its line wins all the same."""
+    """Seed 5340: its scheduler is dead when it gets its new term; its line wins all the same."""
     pool = leading()
     for name in (B, C):
         pool.cut(A, name)
@@ -376,10 +376,10 @@ def test_a_leadership_that_was_heard_of_when_it_was_over() -> None:
     for name in (A, C):
         pool.cut(B, name)
     daemon = pool.daemons[B]
-    daemon.feed(events.Told(None, FIRST))
+    daemon.feed(events.LeaderUpdate(None, FIRST))
     pool.wait(8_000)
     assert daemon.replica.lag_ms < 1_000
-    daemon.feed(events.Told(None, term(3)))
+    daemon.feed(events.LeaderUpdate(None, term(3)))
     assert daemon.replica.lag_ms >= 8_000
 
 
@@ -388,7 +388,7 @@ def test_a_leader_behind_a_broken_link_may_lead_on() -> None:
     pool = leading()
     daemon = pool.daemons[B]
     daemon.feed(events.HadGone())
-    daemon.feed(events.Told(None, FIRST))
+    daemon.feed(events.LeaderUpdate(None, FIRST))
     for name in (A, C):
         pool.cut(B, name)
     pool.wait(8_000)
@@ -409,7 +409,7 @@ def test_members_without_memory_lead_a_lower_term_again() -> None:
     pool.start(C)
     had = running(Replica(ready=True))
     had.feed(ReplicaChanged(pool.daemons[A].replica))
-    pool.tell(A, told_of(RULES, had.state).term)
+    pool.tell(A, leader_update(RULES, had.state).term)
     pool.write(A, 3)
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [2, 3]
@@ -436,13 +436,13 @@ def test_a_snapshot_that_was_begun_before_the_end_is_not_the_last() -> None:
 
 
 def orphan() -> Pool:
-    """A and B led a part of the pool each. A's HAD is not heard, and its controllee is dead."""
+    """A and B led a part of the pool each. A's HAD is not heard, and its scheduler is dead."""
     pool = leading()
     pool.cut(A, B)
     pool.cut(A, C)
     pool.write(A, 2)
     pool.running.add(B)
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.write(B, 3)
     pool.daemons[A].feed(events.HadGone())
     pool.running.discard(A)
@@ -454,7 +454,7 @@ def orphan() -> Pool:
 def test_a_leader_whose_had_comes_again_goes_on_with_its_own_state() -> None:
     """Seed 600088: its replication daemon was frozen, and took the other one's state meanwhile."""
     pool = orphan()
-    pool.daemons[A].feed(events.Told(A, term(4), leads=True, started=True))
+    pool.daemons[A].feed(events.LeaderUpdate(A, term(4), leads=True, started=True))
     pool.daemons[A].feed(events.Prepare(1, term(4)))
     pool.wait(1_000)
     assert pool.answer(A, 1)
@@ -489,13 +489,13 @@ def test_what_is_written_where_all_was_gone_is_nobodys_last_state() -> None:
 
 
 def test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state() -> None:
-    """Seed 9045259: its controllee is dead for a moment, and the leader before comes back with a
+    """Seed 9045259: its scheduler is dead for a moment, and the leader before comes back with a
     last version that nobody had; its HAD speaks a moment later.
     """
     pool = leading()
     pool.daemons[A].write(2, seen=False)
     crashed(pool)
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.run_controllee(B, SECOND)
     pool.write(B, 7)
     pool.running.discard(B)
@@ -505,7 +505,7 @@ def test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state() -> None:
     assert pool.version(A) == f"{FIRST}.3"
     pool.start(B)
     pool.wait(1_000)
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
     answer = pool.answer(B, 1)
@@ -521,10 +521,10 @@ def test_a_member_that_lost_often_follows_all_the_same() -> None:
         for name in (A, B):
             pool.cut(name, C)
         pool.running.add(C)
-        pool.daemons[C].feed(events.Told(C, term(2 * number, C), leads=True, started=True))
+        pool.daemons[C].feed(events.LeaderUpdate(C, term(2 * number, C), leads=True, started=True))
         pool.write(C, 90 + number)
         pool.running = {A}
-        pool.daemons[C].feed(events.Told(None))
+        pool.daemons[C].feed(events.LeaderUpdate(None))
         pool.run()
         pool.tell(A, term(2 * number + 1))
         pool.write(A, number)

@@ -8,13 +8,13 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.effects import carry_out
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Provenance
-from hadelect.core.versions import Line, Replica, Version
+from hadelect.core.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import Millis, Name, Term
 
-LINE = Line(Version(Term(1), 1, "aa"))
+LINE = Lineage(Version(Term(1), 1, "aa"))
 EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
-    (effects.Look(1), "begin"),
-    (effects.Mark(1, LINE, Term(2)), "begin"),
+    (effects.Scan(1), "begin"),
+    (effects.OpenTerm(1, LINE, Term(2)), "begin"),
     (effects.Snapshot(1, None, Term(1), full=True), "begin"),
     (effects.Fetch(1, Name("cm2"), LINE), "begin"),
     (effects.Install(1, LINE), "begin"),

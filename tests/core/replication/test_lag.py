@@ -4,12 +4,12 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Announce, Fetch, Install, Mark, Note, Snapshot
+from hadelect.core.replication.effects import Announce, Fetch, Install, Note, OpenTerm, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.replication.lag import FRESH_MS, age_ms, lag_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
-from hadelect.core.versions import End, Replica, Version
+from hadelect.core.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
@@ -136,10 +136,10 @@ def test_who_led_last_is_current_until_another_leads() -> None:
     assert lag(pool, A) == 0
     pool.cut(A, B)
     pool.cut(A, C)
-    pool.daemons[A].feed(events.Told(B, SECOND))
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
     newer = Version(SECOND, 5, "x")
     pool.connect(A, C)
-    pool.mute |= {C}
+    pool.vote_embargoed |= {C}
     pool.daemons[A].feed(events.Heard(C, Advert(known=newer)))
     pool.wait(30_000)
     assert 30_000 <= lag(pool, A) <= 80_500
@@ -150,7 +150,7 @@ def test_the_lower_leader_of_a_split_brain_is_not_believed() -> None:
     pool.wait(10_000)
     line = pool.disks[C].held
     high, low = Advert(line=line, leads=term(9)), Advert(line=line, leads=term(8))
-    pool.mute |= {A, B}
+    pool.vote_embargoed |= {A, B}
     pool.daemons[C].feed(events.Heard(A, replace(high, age_ms=Millis(900))))
     pool.now = Millis(pool.now + 5_000)
     pool.daemons[C].feed(events.Heard(B, low))
@@ -181,7 +181,7 @@ def test_two_copies_do_not_make_each_other_younger() -> None:
     """Both have lost the leader, and each advert between them takes 300 ms."""
     pool = leading()
     pool.wait(10_000)
-    pool.mute |= {A, B, C}
+    pool.vote_embargoed |= {A, B, C}
     for _ in range(20):
         pool.wait(700)
         last = {name: pool.daemons[name].announced[-1].advert for name in (B, C)}
@@ -259,7 +259,7 @@ def test_a_lag_that_stands_still_is_not_told_as_a_younger_one() -> None:
     """Who missed the end of the leadership hears of it; the silence is not counted for it twice."""
     pool = leading()
     pool.wait(10_250)
-    pool.mute.add(A)
+    pool.vote_embargoed.add(A)
     pool.wait(20_000)
     crashed(pool)
     pool.wait(50_000)
@@ -279,7 +279,7 @@ def test_a_leadership_that_others_saw_longer() -> None:
     pool.wait(10_250)
     pool.cut(A, B)
     pool.cut(B, C)
-    pool.daemons[B].feed(events.Told(None))
+    pool.daemons[B].feed(events.LeaderUpdate(None))
     pool.wait(60_000)
     assert lag(pool, B) <= 500
     crashed(pool)
@@ -297,7 +297,7 @@ def test_an_old_leader_is_not_current_once_another_has_led() -> None:
     pool.tell(None)
     pool.run()
     assert lag(pool, A) == 0
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.run_controllee(B, SECOND)
     pool.write(B, 7)
     pool.wait(30_000)
@@ -346,7 +346,7 @@ def test_an_own_leadership_that_is_forgotten_is_another_ones() -> None:
     pool.tell(None)
     pool.wait(1_000)
     assert (pool.live(B), lag(pool, B)) == ([1], 0)
-    pool.daemons[B].feed(events.Told(None, SECOND))
+    pool.daemons[B].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, B) == UNKNOWN_MS
 
 
@@ -358,8 +358,8 @@ def test_a_daemon_that_was_frozen_does_not_know_when_its_controllee_wrote_first(
     pool.tell(None)
     pool.wait(10_000)
     pool.now = Millis(pool.now + 30_000)
-    pool.daemons[A].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
-    pool.daemons[A].feed(events.Told(A, term(3), leads=True, started=True))
+    pool.daemons[A].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[A].feed(events.LeaderUpdate(A, term(3), leads=True, started=True))
     ages = [pool.daemons[A].announced[-1].advert.age_ms]
     pool.write(A, 2)
     pool.wait(1_000)
@@ -372,7 +372,7 @@ def another_led_and_is_gone() -> Pool:
     pool = leading()
     pool.wait(10_250)
     crashed(pool)
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.run_controllee(B, SECOND)
     pool.write(B, 7)
     pool.wait(30_000)
@@ -398,7 +398,7 @@ def test_a_word_is_worth_nothing_once_a_later_leadership_is_heard_of() -> None:
     pool.tell(None)
     pool.run()
     assert lag(pool, C) == 0
-    pool.daemons[C].feed(events.Told(None, SECOND))
+    pool.daemons[C].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, C) == UNKNOWN_MS
 
 
@@ -421,13 +421,13 @@ def test_a_leader_that_was_frozen_does_not_know_when_its_controllee_died() -> No
     pool = leading()
     pool.wait(10_250)
     pool.running.discard(A)
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True))
-    pool.daemons[C].feed(events.Told(B, SECOND))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
+    pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.cut(A, B)
     pool.daemons[A].fails[Fetch] = Failure.PEER
     pool.run()
     pool.wait(20_000)
-    pool.daemons[A].feed(events.Told(None, FIRST))
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
     pool.run()
     assert lag(pool, A) >= 20_000
 
@@ -451,11 +451,11 @@ def test_a_daemon_started_beside_its_controllee_does_not_say_that_all_is_taken()
     pool = leading()
     pool.wait(10_250)
     pool.stop(A)
-    pool.daemons[B].feed(events.Told(A, FIRST))
+    pool.daemons[B].feed(events.LeaderUpdate(A, FIRST))
     pool.wait(5_000)
     pool.disks[A].live = frozenset({1, 2})
     pool.daemons[A] = Daemon(pool, A, pool.disks[A])
-    pool.daemons[A].feed(events.Told(A, FIRST, leads=True, started=True))
+    pool.daemons[A].feed(events.LeaderUpdate(A, FIRST, leads=True, started=True))
     pool.connect(A, B)
     assert pool.daemons[A].announced[-1].advert.age_ms >= 5_000
 
@@ -472,7 +472,7 @@ def test_words_that_were_held_back_are_as_old_as_they_are() -> None:
     pool.cut(A, B)
     pool.stop(C)
     pool.connect(A, B)
-    pool.mute.add(A)
+    pool.vote_embargoed.add(A)
     before = pool.now
     pool.wait(30_000)
     for sender, _, advert in held:
@@ -535,7 +535,7 @@ def test_old_writes_of_a_leader_whose_disk_was_full() -> None:
     pool = leading()
     pool.wait(10_000)
     for name in (A, B):
-        pool.daemons[name].fails |= dict.fromkeys((Mark, Snapshot, Install), Failure.DISK)
+        pool.daemons[name].fails |= dict.fromkeys((OpenTerm, Snapshot, Install), Failure.DISK)
     pool.write(A, 2)
     for name, number in ((B, SECOND), (A, term(3))):
         pool.wait(5_000)
@@ -625,7 +625,7 @@ def test_who_leads_after_us_may_go_on_from_before() -> None:
     pool.tell(None)
     pool.wait(1_000)
     assert lag(pool, B) == 0
-    pool.daemons[B].feed(events.Told(A, term(9, A)))
+    pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
     assert lag(pool, B) >= 20_000
 
 
@@ -649,7 +649,7 @@ def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
     pool.tell(None)
     # A new run that hears no peer cannot know that nobody has led meanwhile.
     assert (lag(pool, B) == 0) == then.endswith("lead")
-    pool.daemons[B].feed(events.Told(A, term(9, A)))
+    pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
     assert lag(pool, B) >= pool.now - written_at
 
 
@@ -663,7 +663,7 @@ def test_who_has_our_line_goes_on_from_it() -> None:
     pool.running.discard(B)
     pool.tell(None)
     pool.stop(C)
-    pool.daemons[B].feed(events.Told(C, term(9, C)))
+    pool.daemons[B].feed(events.LeaderUpdate(C, term(9, C)))
     assert lag(pool, B) < 2_000
 
 
@@ -687,7 +687,7 @@ def lag_once_a_leads_unheard(pool: Pool, name: Name) -> int:
     pool.run()
     for one, other in ((A, B), (A, C)):
         pool.cut(one, other)
-    pool.daemons[name].feed(events.Told(A, term(9, A)))
+    pool.daemons[name].feed(events.LeaderUpdate(A, term(9, A)))
     return lag(pool, name)
 
 
@@ -738,7 +738,7 @@ def led_beside_a_lost_line() -> Pool:
     pool.tell(None)
     pool.run()
     pool.connect(A, C)
-    pool.daemons[A].fails = {Mark: Failure.DISK}
+    pool.daemons[A].fails = {OpenTerm: Failure.DISK}
     pool.run_controllee(A, term(3))
     pool.wait(20_000)
     pool.running.discard(A)
@@ -777,7 +777,7 @@ def led_without_a_version() -> Pool:
     pool.wait(10_250)
     pool.running.discard(A)
     pool.tell(None)
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.lead(B, SECOND)
     pool.write(B, 7)
     pool.wait(30_000)
@@ -790,7 +790,7 @@ def test_who_led_before_knows_nothing_of_what_was_written_after() -> None:
     pool.stop(B)
     pool.disks[B].provenance = None  # As an earlier release leaves it.
     pool.start(B)
-    pool.daemons[B].fails = {Mark: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.tell(B, SECOND)
     pool.run()
     assert pool.daemons[B].announced[-1].advert.age_ms >= 30_000
@@ -804,11 +804,11 @@ def test_who_did_not_hear_of_the_last_leadership_has_not_seen_its_end() -> None:
     for name in (B, C):
         pool.cut(A, name)
     pool.running.discard(A)
-    pool.daemons[A].feed(events.Told(None, FIRST))
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
     pool.daemons[B].fails = {Snapshot: Failure.DISK}
     pool.running.add(B)
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True))
-    pool.daemons[C].feed(events.Told(B, SECOND))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
+    pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.write(B, 7)
     pool.wait(30_000)
     pool.stop(B)
@@ -848,11 +848,11 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
     pool.wait(400_000)
     pool.names = (B, C)
     pool.start(C)
-    pool.daemons[C].feed(events.Told(None, SECOND))
+    pool.daemons[C].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, C) >= 400_000
     pool.start(B)
     for name in (B, C):
-        pool.daemons[name].feed(events.Told(None, SECOND))
+        pool.daemons[name].feed(events.LeaderUpdate(None, SECOND))
     pool.run()
     assert lag(pool, B) == lag(pool, C) == 0
 
@@ -904,7 +904,7 @@ def test_a_stored_lag_about_another_line_says_nothing_of_the_held_one() -> None:
     pool.wait(12_000)
     pool.stop(B)
     disk = pool.disks[B]
-    disk.note = replace(disk.note, lag_of=End(FIRST, 99))
+    disk.note = replace(disk.note, lag_of=TermEnd(FIRST, 99))
     pool.start(B, connect=False)
     assert lag(pool, B) == UNKNOWN_MS
 
@@ -946,14 +946,14 @@ def test_a_later_leadership_is_stored_at_once() -> None:
     pool = leading()
     pool.end()
     for number in (SECOND, THIRD):
-        pool.daemons[A].feed(events.Told(None, number))
+        pool.daemons[A].feed(events.LeaderUpdate(None, number))
         assert pool.disks[A].note.others == number
 
 
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
     """Our HAD has not named that term to this run, but our scheduler may have written in it."""
     pool = leading()
-    pool.mute.update((A, C))
+    pool.vote_embargoed.update((A, C))
     pool.wait(20_000)
     line, since = pool.disks[A].held, Millis(20_000)
     advert = Advert(line, sure=True, age_ms=since, others=SECOND, wrote=FIRST)
@@ -975,7 +975,7 @@ def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
     pool.wait(2_000)
     pool.running.discard(A)
     pool.tell(None)
-    pool.daemons[B].fails = dict.fromkeys((Fetch, Mark), Failure.DISK)
+    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm), Failure.DISK)
     pool.run_controllee(B, SECOND)
     pool.connect(A, B)
     pool.wait(1_000)
@@ -1027,7 +1027,7 @@ def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
     daemon = pool.daemons[A]
     daemon.rules = replace(daemon.rules, members=(A, C), seats=(0, 2))
     daemon.feed(events.Reloaded())
-    daemon.feed(events.Told(None, SECOND))
+    daemon.feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, A) == UNKNOWN_MS
 
 
@@ -1036,9 +1036,9 @@ def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> 
     pool = leading()
     pool.stop(C)
     pool.running = {B}
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True, started=True, since=pool.now))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True, since=pool.now))
     pool.wait(2_000)
-    pool.daemons[A].feed(events.Told(None, FIRST))
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
     pool.cut(A, B)
     pool.wait(10_000)
     assert lag(pool, A) >= 10_000
@@ -1049,7 +1049,7 @@ def test_another_leaders_confirmation_is_not_about_our_break() -> None:
     pool = leading()
     pool.stop(C)
     pool.end()
-    pool.daemons[B].fails = dict.fromkeys((Fetch, Mark, Snapshot), Failure.DISK)
+    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm, Snapshot), Failure.DISK)
     pool.run_controllee(B, SECOND)
     pool.wait(2_000)
     pool.end()

@@ -2,10 +2,18 @@
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events, lines
-from hadelect.core.replication.effects import Concern, Fetch, Install, Mark, Matter, Note, Snapshot
+from hadelect.core.replication.effects import (
+    Concern,
+    Fetch,
+    Install,
+    Matter,
+    Note,
+    OpenTerm,
+    Snapshot,
+)
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.results import same_words
-from hadelect.core.versions import End, Line, Version
+from hadelect.core.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policies import A, B, C, Disk, Pool, said, term, warned
 
@@ -403,7 +411,7 @@ def test_a_leadership_lost_alive() -> None:
 
 
 def test_a_new_term_of_the_same_leader() -> None:
-    """A running controllee that changes its title: a new line from here on."""
+    """A running scheduler that changes its title: a new line from here on."""
     pool = leading()
     pool.tell(A, term(5))
     pool.run()
@@ -411,7 +419,7 @@ def test_a_new_term_of_the_same_leader() -> None:
     assert pool.version(C) == f"{term(5)}.2"
     held = pool.disks[C].held
     assert held
-    assert held.ends == (End(FIRST, 2, pool.disks[A].number),)
+    assert held.ends == (TermEnd(FIRST, 2, pool.disks[A].number),)
 
 
 def test_split_brain() -> None:
@@ -423,7 +431,7 @@ def test_split_brain() -> None:
     pool.wait(6_000)
     pool.running.add(B)
     for name in (B, C):
-        pool.daemons[name].feed(events.Told(B, SECOND, leads=name == B, started=name == B))
+        pool.daemons[name].feed(events.LeaderUpdate(B, SECOND, leads=name == B, started=name == B))
     pool.run()
     pool.write(A, 2)
     pool.write(B, 3)
@@ -431,7 +439,7 @@ def test_split_brain() -> None:
     pool.connect(A, B)
     pool.connect(A, C)
     pool.run()
-    assert pool.live(A) == [1, 2]  # Its controllee runs yet.
+    assert pool.live(A) == [1, 2]  # Its scheduler runs yet.
     pool.running.discard(A)
     pool.tell(B, SECOND)
     pool.wait(2_000)
@@ -492,7 +500,7 @@ def test_the_first_version_of_a_term_that_cannot_be_marked() -> None:
     """A snapshot does as well."""
     pool = leading()
     pool.running.discard(A)
-    pool.daemons[B].fails[Mark] = Failure.GONE
+    pool.daemons[B].fails[OpenTerm] = Failure.GONE
     pool.tell(B, SECOND)
     pool.run()
     pool.running.add(B)
@@ -527,4 +535,4 @@ def test_a_known_version_is_no_ancestor() -> None:
     onto = lines.line_to_continue(
         daemon.rules, replace(daemon.state, known=known, peers=()), known.term
     )
-    assert onto == Line(known, (*held.ends, held.end), held.store)
+    assert onto == Lineage(known, (*held.ends, held.end), held.store)

@@ -1,10 +1,10 @@
-"""What a winner's controllee starts on, and when it does not start."""
+"""What a winner's scheduler starts on, and when it does not start."""
 
 import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Fetch, Install, Look, Matter, Note, Restore, Snapshot
+from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Restore, Scan, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Millis, Name
@@ -104,7 +104,7 @@ def test_a_peer_that_says_nothing_is_not_waited_for_long() -> None:
     pool = leading()
     crashed(pool)
     pool.wait(6_000)
-    pool.mute.add(C)
+    pool.vote_embargoed.add(C)
     pool.tell(B, SECOND, started=False)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
@@ -165,12 +165,12 @@ def test_had_tells_a_winner_who_led_before_it() -> None:
     pool.stop(B)
     pool.start(A, connect=False)
     pool.wait(10_000)
-    pool.daemons[A].feed(events.Told(A, term(3), leads=True))
+    pool.daemons[A].feed(events.LeaderUpdate(A, term(3), leads=True))
     pool.daemons[A].feed(events.Prepare(1, term(3), after=SECOND))
     pool.run()
     assert not pool.answer(A, 1)
     pool.start(B)
-    pool.daemons[B].feed(events.Told(A, term(3)))
+    pool.daemons[B].feed(events.LeaderUpdate(A, term(3)))
     pool.run()
     assert pool.answer(A, 1)
     assert pool.live(A) == [1, 2]
@@ -363,7 +363,7 @@ def test_who_has_no_copy_waits_for_whoever_may_have_one() -> None:
     assert not pool.prepare(C, THIRD)
     pool.wait(500)
     pool.start(A)
-    pool.daemons[A].feed(events.Told(C, THIRD))
+    pool.daemons[A].feed(events.LeaderUpdate(C, THIRD))
     pool.wait(1_000)
     answer = pool.answer(C)
     assert answer
@@ -439,7 +439,7 @@ def test_a_transfer_that_brings_something_else_is_broken_off() -> None:
         pass
     assert isinstance(pool.daemons[B].work[0], Fetch)
     crashed(pool)
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     assert pool.daemons[B].cancelled
     pool.wait(6_000)
@@ -455,8 +455,8 @@ def test_a_transfer_that_brings_the_newest_goes_on() -> None:
     while pool.deliver():
         pass
     pool.running.discard(A)
-    pool.daemons[A].feed(events.Told(B, SECOND))
-    pool.daemons[B].feed(events.Told(B, SECOND, leads=True))
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     assert not pool.daemons[B].cancelled
     pool.run()
@@ -521,7 +521,7 @@ def test_missing_state_that_is_not_whole_here_comes_from_another() -> None:
 
 
 def test_a_leader_whose_state_is_gone_gets_it_from_another() -> None:
-    """What it holds cannot be put together here any more; its controllee waits for it."""
+    """What it holds cannot be put together here any more; its scheduler waits for it."""
     pool = leading()
     pool.running.discard(A)
     pool.disks[A].torn = True
@@ -566,7 +566,7 @@ def test_missing_state_that_nobody_has_needs_consent() -> None:
 
 
 def test_a_consent_on_the_leader_is_for_one_start() -> None:
-    """Its controllee starts again in the same leadership; the next loss asks again."""
+    """Its scheduler starts again in the same leadership; the next loss asks again."""
     pool = leading()
     pool.running.discard(A)
     pool.daemons[A].feed(events.Prepare(6, FIRST))
@@ -612,11 +612,11 @@ def test_what_a_controllee_left_is_a_version_before_anything_else() -> None:
     pool.stop(A)
     pool.running.discard(A)
     pool.daemons[A] = Daemon(pool, A, pool.disks[A])
-    pool.daemons[A].feed(events.Told(A, term(7), leads=True))
+    pool.daemons[A].feed(events.LeaderUpdate(A, term(7), leads=True))
     pool.daemons[A].feed(events.Prepare(1, term(7)))
     pool.wait(5_000)
     works = [work for name, work in pool.begun if name == A]
-    assert isinstance(works[-2], Look)
+    assert isinstance(works[-2], Scan)
     assert isinstance(works[-1], Snapshot)
     assert works[-1].term == FIRST
 
@@ -624,7 +624,7 @@ def test_what_a_controllee_left_is_a_version_before_anything_else() -> None:
 def test_files_that_cannot_be_read_start_nothing() -> None:
     pool = leading()
     crashed(pool)
-    pool.daemons[B].fails[Look] = Failure.DISK
+    pool.daemons[B].fails[Scan] = Failure.DISK
     pool.daemons[B].feed(events.Changed(settled=True))
     pool.run()
     ok, because = answered(pool, B, 2)
@@ -663,7 +663,7 @@ def test_unwanted() -> None:
     """HAD withdraws its question."""
     pool = leading()
     crashed(pool)
-    pool.mute.add(C)
+    pool.vote_embargoed.add(C)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.daemons[B].feed(events.Unwanted(2))
     assert pool.daemons[B].state.had.preparing
@@ -716,7 +716,7 @@ def test_a_flush_to_nobody_ends_soon() -> None:
 
 
 def test_a_flush_of_nothing() -> None:
-    """The controllee removed its files: nothing is taken, and the old version stays."""
+    """The scheduler removed its files: nothing is taken, and the old version stays."""
     pool = leading()
     pool.disks[A].live = None
     answer = pool.flush(A, FIRST, B)
@@ -767,7 +767,7 @@ def test_restore_where_it_was_written() -> None:
     pool = leading()
     pool.write(A, 2)
     old = f"{FIRST}.2"
-    assert restored(pool, A, old).startswith("no: the controllee runs on these files: stop")
+    assert restored(pool, A, old).startswith("no: the scheduler runs on these files: stop")
     pool.tell(B, SECOND)
     pool.running.discard(A)
     pool.run()
@@ -786,7 +786,7 @@ def test_restore_where_it_was_written() -> None:
 
 
 def test_restore_before_a_start() -> None:
-    """The leader's controllee waits: its next version is the old content."""
+    """The leader's scheduler waits: its next version is the old content."""
     pool = leading()
     pool.write(A, 2)
     crashed(pool)
@@ -857,7 +857,7 @@ def test_restore_that_waited_when_a_controllee_started() -> None:
     daemon.feed(events.AskRestore(8, old, "why"))
     assert not daemon.answers
     pool.run_controllee(A, SECOND)
-    assert daemon.answers[-1].text == "a controllee was started before it could begin"
+    assert daemon.answers[-1].text == "a scheduler was started before it could begin"
     pool.write(A, 7)
     pool.running.clear()
     pool.tell(None)
@@ -891,8 +891,8 @@ def test_strangers_and_answers_of_nobody() -> None:
         events.PeerUp(Name("x")),
         events.PeerDown(Name("x")),
         events.Heard(Name("x"), Advert()),
-        events.Looked(99),
-        events.Told(A, FIRST),
+        events.Scanned(99),
+        events.LeaderUpdate(A, FIRST),
     ):
         one.feed(event)
     assert one.state == before
@@ -903,7 +903,7 @@ def test_a_peer_may_know_who_won_before_the_winners_own_daemon() -> None:
     pool = leading()
     pool.wait(10_250)
     crashed(pool)
-    pool.daemons[C].feed(events.Told(B, SECOND))
+    pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.run()
     assert answered(pool, B, 2) == (True, "")
     assert not warned(pool.daemons[B])
@@ -934,7 +934,7 @@ def test_who_is_removed_is_no_peer_any_more(failure: events.Failure | None) -> N
 
 
 def test_a_prepare_outlasts_a_new_term_of_its_leadership() -> None:
-    """Seed 206157, mode none: the controllee waits for its restart while a split heals."""
+    """Seed 206157, mode none: the scheduler waits for its restart while a split heals."""
     pool = leading()
     daemon = pool.daemons[A]
     pool.pause(A, FIRST)

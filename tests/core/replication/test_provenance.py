@@ -3,8 +3,16 @@
 import pytest
 
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Concern, Install, Look, Mark, Matter, Note, Snapshot
-from hadelect.core.replication.events import Failure, Flush, Told
+from hadelect.core.replication.effects import (
+    Concern,
+    Install,
+    Matter,
+    Note,
+    OpenTerm,
+    Scan,
+    Snapshot,
+)
+from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Role
 from hadelect.core.versions import BreakCause
@@ -153,7 +161,7 @@ def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
     pool = leading()
     daemon = pool.daemons[A]
     daemon.write(2, seen=False)
-    daemon.feed(Told(A, FIRST, leads=True, started=True, stopped=True, leaving=True))
+    daemon.feed(LeaderUpdate(A, FIRST, leads=True, started=True, stopped=True, leaving=True))
     assert daemon.state.job.work is None
     daemon.feed(Flush(1, FIRST, B))
     assert daemon.state.job.work.last
@@ -167,12 +175,12 @@ def test_a_change_noticed_during_the_first_look_leaves_an_untouched_standby_equa
     pool.reboot(B, off_ms=1_000)
     pool.start(B, work=False)
     daemon = pool.daemons[B]
-    assert isinstance(daemon.work[0], Look)
+    assert isinstance(daemon.work[0], Scan)
     pool.begun.clear()
     daemon.feed(events.Changed(settled=True))
     pool.run()
     assert daemon.state.clean
-    assert [type(work) for _, work in pool.begun] == [Look]
+    assert [type(work) for _, work in pool.begun] == [Scan]
 
 
 # --- A new run of the daemon ---
@@ -294,7 +302,7 @@ def test_changes_in_a_pause_are_a_version_before_the_scheduler_starts_again() ->
 
 def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
     pool = paused()
-    pool.daemons[A].fails[Look] = Failure.DISK
+    pool.daemons[A].fails[Scan] = Failure.DISK
     pool.daemons[A].put_live(9)
     pool.run()
     pool.daemons[A].fails.clear()
@@ -644,7 +652,7 @@ def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
     pool.running.clear()
     pool.start(A)
     pool.tell(A, FIRST, stopped=True)
-    pool.daemons[A].fails[Look] = Failure.DISK
+    pool.daemons[A].fails[Scan] = Failure.DISK
     pool.write(A, 10)
     pool.flush(A, FIRST, B)
     pool.wait(30_000)
@@ -662,7 +670,7 @@ def test_a_flush_waits_for_a_look_at_files_that_are_not_ours() -> None:
     pool.begun.clear()
     assert (answer := pool.flush(A, FIRST, B))
     assert not answer.ok
-    assert not [work for _, work in pool.begun if isinstance(work, Mark | Snapshot)]
+    assert not [work for _, work in pool.begun if isinstance(work, OpenTerm | Snapshot)]
 
 
 # --- Files that two members share ---

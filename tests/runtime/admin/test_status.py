@@ -45,8 +45,8 @@ LEADS = PeerState(
     leader=A,
     leader_heard_ms=Millis(0),
     known_term=Term(64),
-    blank=False,
-    mute=False,
+    never_saw_leader=False,
+    vote_embargoed=False,
     fit=True,
     unfit_because="",
     drained=False,
@@ -310,14 +310,14 @@ def test_explain_has_the_number_of_status() -> None:
 
 def test_a_timed_pause_whose_holder_is_silent() -> None:
     """Both ways out are named: to wait a fifth longer, or to vouch for its death."""
-    hold = Hold(A, untouched=True, because="upgrade (alice)", since=0, until=3000)
+    hold = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=3000)
     facts = replace(FACTS, rules=replace(RULES, hold=hold))
     (said,) = hold_warning(status_of(facts, {}, follower(), Millis(NOW + 9000)))
     assert "it ends by itself, not before 1970-01-01T01:00:00Z" in said
     assert f"`hadelect resume --lost {A}`" in said
 
 
-PAUSE = Hold(A, untouched=True, because="upgrade (alice)", since=0, until=0)
+PAUSE = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=0)
 PAUSED = replace(FACTS, rules=replace(RULES, hold=PAUSE))
 
 
@@ -372,7 +372,9 @@ def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
     """A peer that went silent ages, and so does our own copy when its daemon is silent."""
     equal = replace(LEADS, role=Role.PASSIVE, replica=THEIRS, longest_lease_ms=Millis(3000))
     state = replicating(THEIRS, THEIRS)
-    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=equal))
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=equal)
+    )
     assert lags(state, 1000) == [0, 0]
     assert lags(state, 2000) == [0, 2]
     assert lags(replace(state, replica=replace(THEIRS, problem="no answer")), 1000) == [1, 0]

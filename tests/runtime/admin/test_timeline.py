@@ -11,8 +11,9 @@ from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
 from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.admin.timeline import LONGEST_TEXT, MOST, lines_of, timeline_dict
-from hadelect.runtime.clock import stamp
+from hadelect.runtime.admin.timeline import LONGEST_TEXT, MOST, ReadHistory, timeline_dict
+from hadelect.runtime.clock import stamp, stamp_at
+from hadelect.runtime.telemetry.history import entry_for
 from tests.certificates import certify
 from tests.runtime.members import led, pool_of
 from tests.runtime.test_member import get, unix
@@ -26,18 +27,7 @@ Histories = dict[str, list[str]]
 
 
 def entry(at: float, member: str, effect: Emit) -> str:
-    """A line as EventLog in runtime/member.py writes it."""
-    told = {
-        "time": stamp(datetime.fromtimestamp(BEGIN + at, UTC)),
-        "member": member,
-        "term": effect.term,
-        "role": effect.role.value,
-        "was": effect.was.value if effect.was else None,
-        "cause": effect.cause.value if effect.cause else None,
-        "because": effect.because,
-        "operator": None,
-    }
-    return json.dumps(told)
+    return json.dumps(entry_for(effect, stamp_at(BEGIN + at), member))
 
 
 @pytest.fixture
@@ -69,10 +59,13 @@ def leads_now(world: World) -> str | None:
     return running[-1] if running else None
 
 
-def told(histories: Histories, leader: str | None, now: float) -> list[tuple[Any, ...]]:
+def told(histories: Histories, leader: str | None, now: float, off=()) -> list[tuple[Any, ...]]:
     """(member, since, until) in seconds since the beginning of the story; `?`: not exactly."""
-    lines = [line for name, texts in histories.items() for line in lines_of(name, texts, 0.0)]
-    found = timeline_dict(lines, leader, BEGIN + now)["leaders"]
+    known = {
+        name: ReadHistory(tuple(texts), trouble="off" * (name in off))
+        for name, texts in histories.items()
+    }
+    found = timeline_dict(known, leader, BEGIN + now)["leaders"]
 
     def seconds(text: str | None) -> float | None:
         return text and round(datetime.fromisoformat(text).timestamp() - BEGIN, 1)
@@ -108,7 +101,8 @@ def told(histories: Histories, leader: str | None, now: float) -> list[tuple[Any
 def test_who_led(lived: Any, story: str, periods: list[tuple[Any, ...]]) -> None:
     """From when to when, though a leader that ends badly does not write it in time."""
     histories, world = lived(story)
-    assert told(histories, leads_now(world), world.now / 1000) == periods
+    off = [name for name in world.names if not world.machines[name].up]
+    assert told(histories, leads_now(world), world.now / 1000, off) == periods
 
 
 def test_who_led_by_the_others_word(lived: Any) -> None:
@@ -155,7 +149,7 @@ def test_reasons_and_bounds() -> None:
         {**line, "role": "PASSIVE", "was": None, "because": "a warning of a standby"},
     ]
     texts = ["junk", *(json.dumps(order) for order in orders * MOST)]
-    found = timeline_dict(lines_of("cm1", texts, 0.0), None, BEGIN + 1)["changes"]
+    found = timeline_dict({"cm1": ReadHistory(tuple(texts))}, None, BEGIN + 1)["changes"]
     assert len(found) == MOST
     assert [len(one["because"]) for one in found[-2:]] == [len("drained"), LONGEST_TEXT]
     assert found[-2]["operator"] == "ann"

@@ -9,6 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from hadelect.core.effects import Effect, Emit
 from hadelect.core.events import ControlleeChanged, Drain, Event, Persisted
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Controllee, Report
 from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.versions import Replica
@@ -45,9 +46,11 @@ def samples(text: str) -> dict[str, set[str]]:
 def full() -> Metrics:
     """Everything that is counted has been counted once."""
     metrics = Metrics()
-    told = Emit(Role.ELECTION, Term(64), "why", Cause.SILENCE, Role.PASSIVE)
-    metrics.told(told)
-    metrics.told(replace(told, cause=Cause.SPLIT_BRAIN))
+    told = Emit(
+        Role.ELECTION, Term(64), logged(Kind.RESIGNED, because="why"), Cause.SILENCE, Role.PASSIVE
+    )
+    metrics.count_event(told)
+    metrics.count_event(replace(told, cause=Cause.SPLIT_BRAIN))
     metrics.message("Alive", "in")
     metrics.restarts.labels("exit").inc()
     metrics.mismatch.labels(A).set(0)
@@ -77,7 +80,7 @@ def test_what_an_alert_watches_is_there_from_the_start() -> None:
 
 
 def test_a_standby_alone_tells_of_its_peers() -> None:
-    """Who leads, whether the controllee runs there, whether it is stuck, who is gone."""
+    """Who leads, whether the scheduler runs there, whether it is stuck, who is gone."""
     text = full().text(RULES, follower(), NOW).decode()
     assert value(text, "hadelect_leaders_seen") == 1
     assert value(text, f'hadelect_peer_is_leader{{peer="{A}"}}') == 1
@@ -107,7 +110,9 @@ def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
     """Not as old as they were when their members said it."""
     state = replace(follower(), replica=replace(THEIRS, lag_ms=Millis(50)), replica_at=NOW)
     copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
-    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=copied))
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=copied)
+    )
     text = full().text(RULES, state, Millis(NOW + 700)).decode()
     assert value(text, "hadelect_replica_lag_seconds") == 0.75
     assert value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}') == 0.8
@@ -152,7 +157,7 @@ class Counted(Member):
 
 
 def test_a_failover_is_measured() -> None:
-    """From the last sign of the old leader until our controllee runs."""
+    """From the last sign of the old leader until our scheduler runs."""
     member = Counted(rules_of(arbitration=Arbitration.NONE))
     member.wait(3000)
     member.follow(member.rules.peers[0], 65)
@@ -171,7 +176,7 @@ def test_replication_daemons_that_cannot_talk() -> None:
     """Whichever of the two says it; nothing is known of a peer that is not reached."""
     name = f'hadelect_peer_replica_unreachable{{peer="{C}"}}'
     state = replace(follower(), replica=THEIRS, replica_at=NOW)
-    reached = replace(state.peer(C), heard_at=NOW, said_at=NOW)
+    reached = replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW)
 
     def shown(ours: Replica, theirs: Replica) -> float:
         peer = replace(reached, standing=replace(LEADS, role=Role.PASSIVE, replica=theirs))
@@ -202,7 +207,9 @@ def test_warnings_about_copies_are_counted() -> None:
     """Those of a peer, too: one member alone can raise the alert."""
     state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
     warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
-    state = with_peer(state, replace(state.peer(C), heard_at=NOW, said_at=NOW, standing=warned))
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=warned)
+    )
     text = full().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_replica_warnings") == 1
     assert value(text, f'hadelect_peer_replica_warnings{{peer="{C}"}}') == 2

@@ -12,7 +12,7 @@ from hadelect.core import member
 from hadelect.core.effects import Record
 from hadelect.core.events import Event, Persisted, SupervisorReady, Tick
 from hadelect.core.frozen import replace
-from hadelect.core.record import Head, Line, NewRules, Replay, Snapshot, Step
+from hadelect.core.record import Head, NewRules, RecordLine, Replay, Snapshot, Step
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Rules
 from hadelect.runtime.telemetry import recorder
@@ -64,14 +64,14 @@ class Life:
             self.feed(Tick(Millis(self.now + every)), every)
             self.feed(Persisted(self.state.record.serial))
 
-    def lines(self) -> list[Line]:
+    def lines(self) -> list[RecordLine]:
         return [line for path in files_in(self.directory) for _, line in Flight(path).lines()]
 
     def written(self, count: int) -> None:
         until(lambda: self.directory.exists() and len(self.lines()) >= count)
 
 
-def replayed(lines: list[Line]) -> int:
+def replayed(lines: list[RecordLine]) -> int:
     """How many lines decide the same; fails at the first that does not."""
     player = Replay()
     for line in lines:
@@ -148,7 +148,7 @@ def test_a_hung_disk_costs_blocks_too(tmp_path: Path, monkeypatch: pytest.Monkey
     ring = life.recorder._ring
     pack, reached, disk = ring._compressed, threading.Event(), threading.Event()
 
-    def hung(lines: list[Line]) -> bytes:
+    def hung(lines: list[RecordLine]) -> bytes:
         reached.set()
         disk.wait()
         return pack(lines)

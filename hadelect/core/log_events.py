@@ -1,0 +1,146 @@
+"""What a member writes to its log and history: a kind and fields. The sentence is made from them.
+
+To add a kind, add a line to `Kind` and call `state.log(Kind.NEW, field=…)`. The name of a kind, in
+lower case, and the names of its fields are in users' histories: keep them. A sentence may change.
+If `monitor`, the page or `history --moves` must know of it, see runtime/telemetry/milestones.py.
+"""
+
+from enum import Enum, unique
+
+from hadelect.core.frozen import dataclass
+
+
+@unique
+class Kind(Enum):
+    """Each value is the sentence of that kind."""
+
+    # The member.
+    STARTS = "starts"
+    READY = "ready: no scheduler is left from the last run"
+    RELOADED = "{outcome}"
+    RELOADED_UNCHANGED = "{unchanged}"
+    SHUTS_DOWN = "{signal}"
+    WAS_STALLED = "it was not scheduled for {stalled_ms} s"
+    DISK_FAILED = "the state directory does not take writes: {because}"
+    DISK_WORKS = "the state directory takes writes again"
+    LAST_RECORD_FAILED = (
+        "the last record was not written ({because}): after its restart it must wait to vote"
+    )
+    COOLDOWN_OVER = "its cooldown is over: fit again"
+    FAILURES_FORGOTTEN = "its failures are forgotten: {because}"
+    NOT_READY = "not ready yet: {because}"
+    READY_TO_TAKE_OVER = "ready to take over"
+    DRAINED = "drained by an operator: {because}"
+    UNDRAINED = "undrained by an operator: {because}"
+
+    # Why it stands for election.
+    NO_LEADER = "no leader is known"
+    LEADER_SILENT = "no Alive from {leader} for {silence_ms} s"
+    LEADER_UNHEARD = "no more word of {leader}, which only others heard"
+    LEADER_RESIGNED = "{leader} resigned from term {term}: {because}"
+    LEADER_DIED = "death notice of {leader}, term {term}"
+    IS_SENIOR = "{candidate} asks for votes and we are senior"
+
+    # How an election goes.
+    ELECTED = "votes of {voters}; {because}"
+    FOLLOWS = "{leader} leads term {term}"
+    STILL_LEADS = "{leader} leads (term {term})"
+    PEER_HEARS_LEADER = "{peer} hears {leader} (term {term})"
+    LEADER_ANSWERS = "{leader} answers a probe: it is alive"
+    GIVES_WAY = "gives way to senior {candidate}"
+    VOTES = "votes for {candidate}"
+    TOO_FEW_VOTES = "votes: {votes}, needs {needed}{refusals}"
+    MAY_NOT_STAND = "{obstacle}"
+    FENCED = "HAD_FENCE_COMMAND: {leader} is fenced"
+    FENCE_FAILED = (
+        "{hook} failed ({because}): no take-over from {leader}, tried again in {wait_ms} s"
+    )
+
+    # How a leadership ends.
+    RESIGNS = "stops its scheduler: {because}"
+    RESIGNS_TO = "stops its scheduler, in favour of {successor}: {because}"
+    RESIGNED = "{because}"
+    LEASE_RAN_OUT = "its authority ran out: not enough members acked an Alive in time"
+    LOCK_RAN_OUT = "its authority ran out: it could not renew the lock in time"
+    REMOVED = "it was removed from the pool: its scheduler is killed"
+    LIST_OUTDATED = "it has an outdated list: its scheduler is killed"
+    MAY_BE_CLONE = "{because}: our scheduler is killed"
+
+    # Two leaders meet.
+    YIELDS = "{rival} leads term {term}{source}: our scheduler is killed, then we follow"
+    YIELDS_TO_DEAF = "{rival} leads and cannot hear us, we hear it: we yield"
+    YIELDS_TO_MISFIT = "{rival} leads, too, and refuses us: our scheduler is killed"
+    STAYS = "{rival} leads term {term}, too; we are senior and stay"
+    TERM_RAISED = "leads on as term {term}: above another leader's; the scheduler is not touched"
+
+    # The pool.
+    PEER_REFUSED = "{refusal}"
+    TERM_NOT_BELIEVED = (
+        "{peer} says that it knows term {term}, which cannot be: not believed; look after its"
+        " HAD_STATE_DIR and its release"
+    )
+    MODE_CONFIRMED = "all members have confirmed HAD_ARBITRATION = {mode}"
+    CHANGES_MEMBERS = "changes the members: {because}"
+    CHANGE_FAILED = "{failure}"
+    CONFIG_AGREED = "{config}"
+    CONFIG_LEARNED = "{config}, says {peer}"
+    CONFIG_FORCED = "{config}; gone for good: {lost}: {because}"
+    CONFIG_DIFFERS = "the pool has another configuration"
+    HOLD_ORDERED = "{hold}: {because}"
+    HOLD_WITHOUT_LEADER = "{hold}, without a leader: {because}"
+    PAUSE_RAN_OUT = "the pause is over and {keeper} does not lead: others may lead again"
+    HOLD_GIVEN_UP = "{keeper} is gone, others may lead again: {because}"
+
+    # The scheduler.
+    RUNS = "{scheduler} runs, pid {pid}"
+    RUNS_EXTERNALLY = "{scheduler} runs"
+    ENDED = "{scheduler} ended: {because}"
+    ENDED_FOR_RESTART = "{scheduler} ended for its restart: {because}"
+    RESTART_ORDERED = "restarts {scheduler}: {because}"
+    TRIED_AGAIN = "{scheduler} is tried again here: no other member could lead"
+    LEFT_STOPPED = "{scheduler} is not started again while paused; `hadelect restart` starts it"
+    STOP_FAILED = "stop_failed: {because}; nobody starts before it is dead"
+    LEFTOVER_RUNS = "stop_failed: {because}"
+    FOREIGN_RUNS = "{found}"
+    FOREIGN_ENDED = "the scheduler that hadelect did not start has ended"
+    PROBE_FAILED = "the probe of {scheduler} failed: {because}"
+    PROBE_UNKNOWN = "the probe of {scheduler} tells nothing: {because}"
+    PROBE_PASSED = "{scheduler} is well again"
+    HANGS = "{scheduler} hangs: {failures} probes in a row failed ({because})"
+    HOOK_FAILED = "{hook} failed: {because}"
+
+    # The replicated state.
+    REPLICATION = "{message}"  # Of the replication daemon; its own log has the kind.
+    COPY_WELL = "its copy of the state is well: {version}"
+    COPY_UNWELL = "{problem}"
+    CAUGHT_UP = "it has the newest state: fit again"
+    START_WAITS = "does not start yet: {because}"
+    STATE_READY = "its state is ready after {took_ms} s: {version}"
+    STATE_READY_WITH_LOSS = "its state is ready after {took_ms} s: {version}; {loss}"
+    STATE_NOT_READY = "{scheduler} is not started, its state is not ready: {because}"
+    STATE_HANDED_OVER = "its last state, {version}, is at {successor}"
+    STATE_NOT_HANDED_OVER = (
+        "its last state may be nowhere else; it resigns all the same: {because}; {at_risk}"
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class LogEvent:
+    kind: Kind
+    fields: tuple[tuple[str, int | str], ...] = ()
+
+    def __str__(self) -> str:
+        """The sentence. It gives a field that ends in `_ms` in seconds."""
+        return self.kind.value.format_map({name: _shown(name, one) for name, one in self.fields})
+
+    def as_dict(self) -> dict[str, int | str]:
+        """For the history and the JSON log."""
+        return {"kind": self.kind.name.lower(), **dict(self.fields)}
+
+
+def logged(kind: Kind, **fields: int | str) -> LogEvent:
+    return LogEvent(kind, tuple(fields.items()))
+
+
+def _shown(name: str, value: int | str) -> int | str:
+    return f"{int(value) / 1000:.1f}" if name.endswith("_ms") else value

@@ -1,0 +1,65 @@
+"""`history --moves`, and the reading of events, on the histories of real elections."""
+
+import pytest
+
+from hadelect.cli.moves import move_line, moves_in
+from hadelect.runtime.telemetry.leaders import Answers, in_order
+from hadelect.runtime.telemetry.milestones import Source, milestone_of
+from tests.cli.monitored_days import lived
+
+
+def milestones(entries):
+    return in_order(filter(None, (milestone_of(e, Source(e["member"], 2e9)) for e in entries)))
+
+
+def moves(story, without=""):
+    day = lived(story)
+    entries = [entry for entry in day.entries if entry["member"] != without]
+    answers = Answers(day.present.now, day.present.answered - {without}, {})
+    return list(moves_in(milestones(entries), answers))
+
+
+def test_a_handover() -> None:
+    first, second, _ = moves("story_handover")
+    assert (first["from"], first["to"], first["gap_seconds"]) == (None, "cm1", None)
+    assert (second["from"], second["to"], second["cause"]) == ("cm1", "cm3", "handover")
+    assert 0 < second["gap_seconds"] < 0.1
+    assert move_line(second).endswith(" ms without a scheduler  an upgrade")
+
+
+@pytest.mark.parametrize("without", ["", "cm1"])
+def test_a_power_cut(without: str) -> None:
+    """The gap counts from the last time that the others heard the leader."""
+    move = moves("table02_passive_to_election_on_silence", without)[-1]
+    assert move_line(move).endswith(
+        "cm1 -> cm2  3.0 s without a scheduler  no Alive from cm1 for 3.0 s"
+    )
+
+
+def test_nobody_saw_the_end() -> None:
+    assert "gap not known" in move_line(moves("story_all_restarted")[-1])
+
+
+@pytest.mark.parametrize("story", ["story_handover", "case19_partition_none", "held_paused"])
+def test_no_sentence_of_this_release_is_read(story: str) -> None:
+    entries = lived(story).entries
+    reworded = [{**entry, "because": "NEGOTIATOR ended: other words"} for entry in entries]
+    before, after = ([(m.at, m.kind, m.other) for m in milestones(e)] for e in (entries, reworded))
+    assert len(before) > 5
+    assert before == after
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        {"kind": "of_a_later_release"},
+        {"kind": []},
+        {"kind": "leader_silent", "leader": 7, "silence_ms": 10**400},
+        {"kind": "leader_silent", "leader": "\ud800", "silence_ms": "x"},
+    ],
+)
+def test_an_event_of_another_machine_is_not_trusted(event) -> None:
+    entry = {"time": "2026-01-01T00:00:00.000Z", "role": "ELECTION", "term": 1, "because": ""}
+    found = milestone_of({**entry, "event": event}, Source("cm1", 2e9))
+    assert (found is not None) == (event["kind"] == "leader_silent")
+    assert found is None or found.other in {"", "?"}

@@ -1,0 +1,43 @@
+"""Events have a kind and fields. Their sentences are made from those."""
+
+import ast
+import string
+from pathlib import Path
+
+import hadelect.core
+from hadelect.core.log_events import Kind, logged
+
+SOURCES = [ast.parse(path.read_text()) for path in Path(hadelect.core.__file__).parent.glob("*.py")]
+
+
+def test_a_sentence_and_its_fields() -> None:
+    event = logged(Kind.LEADER_SILENT, leader="cm1", silence_ms=3049)
+    assert str(event) == "no Alive from cm1 for 3.0 s"
+    assert event.as_dict() == {"kind": "leader_silent", "leader": "cm1", "silence_ms": 3049}
+
+
+def test_an_operators_text_is_no_template() -> None:
+    assert str(logged(Kind.DRAINED, because="{0} {x.y}")) == "drained by an operator: {0} {x.y}"
+
+
+def kinds_in(node: ast.AST) -> list[Kind]:
+    names = (one for one in ast.walk(node) if isinstance(one, ast.Attribute))
+    return [Kind[one.attr] for one in names if ast.unparse(one.value) == "Kind"]
+
+
+def test_every_kind_is_written() -> None:
+    assert {kind for source in SOURCES for kind in kinds_in(source)} == set(Kind)
+
+
+def test_every_call_has_the_fields_of_its_sentence() -> None:
+    """A missing one would end the daemon."""
+    calls = [node for source in SOURCES for node in ast.walk(source) if isinstance(node, ast.Call)]
+    checked = 0
+    for call in calls:
+        given = {one.arg for one in call.keywords}
+        if ast.unparse(call.func) in {"logged", "state.log", "state.warn"} and None not in given:
+            for kind in kinds_in(call.args[0]):
+                needed = {name for _, name, _, _ in string.Formatter().parse(kind.value) if name}
+                assert needed <= given, kind
+                checked += 1
+    assert checked > len(Kind) / 2
