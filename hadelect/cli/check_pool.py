@@ -333,8 +333,8 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
                 f"ALLOW_NEGOTIATOR on {names_of(refusing)} lacks {host}: no job there is matched"
                 " while that member leads"
             )
-    setting = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
-    return Findings(tuple(critical), tuple(warnings), (setting,))
+    asked = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
+    return Findings(tuple(critical), tuple(warnings), (asked,))
 
 
 def is_same(host: str, name: str, ip: str, known: Addresses) -> bool:

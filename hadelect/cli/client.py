@@ -473,6 +473,8 @@ def reason_of(error: grpc.aio.AioRpcError) -> str:
         return "not reachable"
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
         return "something answers there that is no hadelect of this version"
+    if error.code() is grpc.StatusCode.CANCELLED:
+        return "it ended the call: it is stopping, or its release does not know this command"
     return printable(error.details() or "") or error.code().name.lower().replace("_", " ")
 
 

@@ -371,7 +371,12 @@ def encoding(settings: Settings) -> None:
             settings.warn(name, text, "save the file as UTF-8")
         elif row.private and re.search(r"[^\S \t\n]", found.text):
             text = "has a space that separates no words, such as a web page's"
-            settings.warn(name, text, "type the blanks again")
+            settings.warn(name, text, "type the spaces again")
+        elif row.kind is Kind.ARGUMENTS and re.search(
+            r"(^|[\s\"])[\u2010-\u2015\u2212]", found.text
+        ):
+            text = "an argument begins with a dash that is no minus, such as a web page's"
+            settings.warn(name, text, "type the dash again")
 
 
 def lock(settings: Settings, config: Config) -> None:

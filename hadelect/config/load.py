@@ -6,8 +6,9 @@ here only to find this member's own entry.
 
 import hashlib
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
 from hadelect.config import checks, commands, own_entry, parser, replication, values
 from hadelect.config.errors import ConfigError, Place, Refused, Unresolved
@@ -29,6 +30,7 @@ from hadelect.core.frozen import replace
 
 # A placeholder while errors are collected; it never leaves this module.
 _NOBODY = Address("", "localhost", 0)
+T = TypeVar("T")
 _FULL_DEBUG = ("D_FULLDEBUG", "D_ALL", "D_ANY")
 
 
@@ -100,16 +102,16 @@ def load_replication(
     if settings.errors:
         settings.in_force()  # Finds further errors.
         raise _refusal(settings)
-    config = load(path, sets, environ, member=member)
+    config = _checked(settings, _own_entry(settings, None, member, host))
     found = config.replication
     if found is None:
         name = "HAD_WITNESS_LIST" if config.witness else "HAD_USE_REPLICATION"
         remedy = "" if config.witness else "set it to true, or "
-        copy = f"nothing is replicated to {config.me.name}"
-        settings.error(name, copy, f"{remedy}do not start this daemon")
+        text = f"nothing is replicated to {config.me.name}"
+        settings.error(name, text, f"{remedy}do not start this daemon")
     elif port is not None and port != found.me.port:
-        copy = f"{found.me.name} has another port than -p {port}"
-        settings.error(replication.LIST, copy, "make the two agree")
+        text = f"{found.me.name} has another port than -p {port}"
+        settings.error(replication.LIST, text, "make the two agree")
     if settings.errors:
         raise _refusal(settings)
     return config
@@ -147,11 +149,16 @@ def load_pool(
 
 def load_lease(path: Path | None, sets: Sequence[str]) -> float:
     """The lease that a member with this configuration proposes, in seconds. Raises ConfigError."""
+    return _read(path, sets, lambda settings: timing_in_force(settings).lease)
+
+
+def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
+    """One part of the configuration. Only mistakes in that part raise ConfigError."""
     settings = _settings(path, sets, None, own_entry.this_host())
-    lease = timing_in_force(settings).lease
+    part = view(settings)
     if settings.errors:
         raise ConfigError(settings.errors, settings.warnings)
-    return lease
+    return part
 
 
 def load_in_spite_of_errors(path: Path | None, sets: Sequence[str]) -> PoolView:
@@ -191,8 +198,11 @@ def _uses_lock(settings: Settings) -> bool:
 
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
     """The settings of `hadelect monitor`. Raises ConfigError."""
-    settings = _settings(path, sets, None, own_entry.this_host())
-    spec = MonitorSpec(
+    return _read(path, sets, _monitor)
+
+
+def _monitor(settings: Settings) -> MonitorSpec:
+    return MonitorSpec(
         state=settings.path("HAD_MONITOR_STATE") or Path("/"),
         missing=settings.seconds("HAD_MONITOR_MISSING"),
         bound=_silence(settings) + _start_takes(settings),
@@ -201,9 +211,6 @@ def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
         sendmail=settings.path("HAD_MONITOR_SENDMAIL") or Path("/"),
         mail_to=" ".join(settings.text("HAD_MONITOR_MAIL_TO").split()),
     )
-    if settings.errors:
-        raise ConfigError(settings.errors, settings.warnings)
-    return spec
 
 
 def _silence(settings: Settings) -> float:
@@ -223,9 +230,7 @@ TIMING = ("HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_DURATION", "HAD_LEASE_MARGIN")
 
 def load_timing(path: Path) -> tuple[str, ...]:
     """The timing of that pool as NAME=VALUE, for a demonstration. Raises ConfigError."""
-    settings = _settings(path, (), None, own_entry.this_host())
-    if settings.errors:
-        raise ConfigError(settings.errors)
+    settings = _read(path, (), lambda settings: settings)
     return tuple(f"{name}={settings.text(name)}" for name in TIMING if settings.text(name))
 
 

@@ -143,6 +143,7 @@ def test_errors(loaded: Load, sets: list[str], said: str) -> None:
         (["HAD_USE_REPLICATION=true", "REPLICATION_LIST=a:1,b:1,c:1"], "the hosts of HAD_LIST"),
         (["HAD_USE_SHARED_PORT=True"], "HAD_USE_SHARED_PORT has no effect"),
         (["NEGOTIATOR_ARGS=-f\u00a060"], "has a space that separates no words"),
+        (["NEGOTIATOR_ARGS=\u2013f"], "a dash that is no minus"),
         (["NEGOTIATOR_ARGS=60 # s"], "put the comment on a line of its own"),
         (["NEGOTIATOR_ENVIRONMENT=A=1 # s"], "# and what follows are part of the value"),
         (["HAD_POOL=physics  # ours"], "# and what follows are part of the value"),

@@ -28,7 +28,7 @@ from hadelect.core.text import (
     stranger,
 )
 from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Hold, Millis, Name, Role, Rules, Term
+from hadelect.core.vocabulary import Hold, Millis, Name, Rules, Term
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
     CommandReply,
@@ -185,6 +185,7 @@ def _copy(replica: Replica | None) -> object:
 
 OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
+LONGEST_NAME = 100  # Characters of an operator.
 MAX_WAIT = 3600.0
 RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replication daemon.
 LEASE = "HAD_LEASE_DURATION"
@@ -230,6 +231,12 @@ class Commands:
     def _rules(self) -> Rules:
         return self._driver.rules
 
+    @property
+    def _leader(self) -> Name | None:
+        """This member if it leads, or the leader that it hears."""
+        state = self._driver.state
+        return state.leader if leads_or_follows(state, self._driver.now) else None
+
     def status(self) -> StatusReply:
         return self._deps.status()
 
@@ -243,13 +250,9 @@ class Commands:
     # --- asked by an operator ------------------------------------------------------------------
 
     async def handover(self, request: HandoverRequest) -> CommandReply:
-        state = self._driver.state
-        if state.role is Role.LEADER:
+        if self._leader == self.me:
             return await self._hand_over(request)
-        if state.leader is None or not leads_or_follows(state, self._driver.now):
-            return self._reply(False, self._no_leader())
-        forwarded = OperateRequest(handover=request)
-        return await self._forward(state.leader, forwarded, self._wait(request))
+        return await self._forward_to_leader(OperateRequest(handover=request), self._wait(request))
 
     async def drain(self, request: DrainRequest) -> CommandReply:
         if request.member in ("", self.me):
@@ -262,30 +265,25 @@ class Commands:
         return await self._forward_to(request.member, OperateRequest(retry=request))
 
     async def restart(self, request: RestartRequest) -> CommandReply:
-        state, to = self._driver.state, request.member or self._driver.state.leader
+        to = request.member or self._leader
         if to == self.me:
             return await self._restart(request)
-        if not to or not leads_or_follows(state, self._driver.now):
+        if not to or not self._leader:
             return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
         return await self._forward_to(to, OperateRequest(restart=request), self._wait(request))
 
     async def change_members(self, request: ChangeMembersRequest) -> CommandReply:
-        state = self._driver.state
-        if request.lost or state.role is Role.LEADER:
+        if request.lost or self._leader == self.me:
             return await self._change_members(request)
-        if state.leader is None or not leads_or_follows(state, self._driver.now):
-            return self._reply(False, self._no_leader())
         forwarded = OperateRequest(change_members=request)
-        return await self._forward(state.leader, forwarded, self._deps.patience())
+        return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
-        state = self._driver.state
-        if request.lost or state.role is Role.LEADER:
+        if request.lost or self._leader == self.me:
             return await self._hold(request)
-        to = state.leader if leads_or_follows(state, self._driver.now) else None
-        to = to or Name(request.holder)  # Without a leader, that member begins it.
+        to = self._leader or Name(request.holder)  # Without a leader, that member begins it.
         if not to or not self._rules.is_voter:
-            lost = held_in_words(self._rules, state, self._driver.now)
+            lost = held_in_words(self._rules, self._driver.state, self._driver.now)
             return self._reply(False, lost or self._no_leader())
         if to == self.me:
             return await self._hold(request)
@@ -363,7 +361,7 @@ class Commands:
             async with asyncio.timeout(wait):
                 if not request.force:
                     await self._daemons(Name(request.to) if request.to else None, wait)
-                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
                 if not answer.ok or request.dry_run:
                     return self._answered(answer)
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
@@ -394,7 +392,7 @@ class Commands:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._daemons(None, patience)
-                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except TimeoutError:
             return self._late(patience)
         return self._answered(answer)
@@ -402,7 +400,7 @@ class Commands:
     async def _retry(self, request: RetryRequest) -> CommandReply:
         """What was repaired may be the configuration: it is read first."""
         because = _because(request.reason, request.operator, "no reason given")
-        operator = request.operator[:LONGEST_REASON]
+        operator = request.operator[:LONGEST_NAME]
         read = await self._deps.reload(operator)
         if read.problems:
             return self._reply(
@@ -414,7 +412,7 @@ class Commands:
     async def _restart(self, request: RestartRequest) -> CommandReply:
         """Reply when the scheduler runs again, or when this member gives up its place."""
         because = _because(request.reason, request.operator, "no reason given")
-        operator, wait = request.operator[:LONGEST_REASON], self._wait(request)
+        operator, wait = request.operator[:LONGEST_NAME], self._wait(request)
         try:
             async with asyncio.timeout(wait):
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
@@ -449,7 +447,7 @@ class Commands:
             for name in (*request.members, *request.witnesses):
                 address(name)
             async with asyncio.timeout(patience):
-                answer = await self._driver.ask(event, request.operator[:LONGEST_REASON])
+                answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except Refused as refused:
             return self._reply(False, str(refused))
         except TimeoutError:
@@ -477,7 +475,7 @@ class Commands:
             async with asyncio.timeout(patience):
                 answer = await self._driver.ask(
                     lambda number: HoldPool(number, wanted, because, *options),
-                    request.operator[:LONGEST_REASON],
+                    request.operator[:LONGEST_NAME],
                 )
         except TimeoutError:
             return self._late(patience)
@@ -562,6 +560,11 @@ class Commands:
         lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
     # --- forwarding ----------------------------------------------------------------------------
+
+    async def _forward_to_leader(self, request: OperateRequest, wait: float) -> CommandReply:
+        if (leader := self._leader) is None:
+            return self._reply(False, self._no_leader())
+        return await self._forward(leader, request, wait)
 
     async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
         wire, rules = self._deps.wire, self._rules

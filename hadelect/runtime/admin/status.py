@@ -19,7 +19,6 @@ from hadelect.core.queries import (
     copy_now,
     copy_of,
     failures_left,
-    is_vote_embargoed,
     lag_in_words,
     leader_lives,
     leads,
@@ -27,6 +26,7 @@ from hadelect.core.queries import (
     reached,
     reaches,
     seconds,
+    standing_of,
     unfit_because,
 )
 from hadelect.core.replica_gate import replicas
@@ -174,13 +174,13 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
     ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
     lacks = [name for name in theirs if name not in ours]
     more = [name for name in ours if name not in theirs]
-    lines = [f"lacks {' '.join(lacks)}"] if lacks else []
-    lines += [f"also has {' '.join(more)}"] if more else []
-    if not lines and (file.members, file.witnesses) != (now.members, now.witnesses):
-        lines = [f"another order: {' '.join(ours)}"]
+    parts = [f"lacks {' '.join(lacks)}"] if lacks else []
+    parts += [f"also has {' '.join(more)}"] if more else []
+    if not parts and (file.members, file.witnesses) != (now.members, now.witnesses):
+        parts = [f"another order: {' '.join(ours)}"]
     if file.lease_seconds != now.lease_seconds:
-        lines.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
-    return ", ".join(lines)
+        parts.append(f"HAD_LEASE_DURATION = {file.lease_seconds:g}")
+    return ", ".join(parts)
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
@@ -203,22 +203,11 @@ def leads_or_follows(state: State, now: Millis) -> bool:
 
 
 def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
-    rules = facts.rules
-    unfit = unfit_because(rules, state)
+    rules, standing = facts.rules, standing_of(facts.rules, state, now)
     row = _row(rules, rules.me, facts.version, facts.config_digest)
-    row.role = state.role.value
-    row.reachable = True
-    row.fit = not unfit
-    row.unfit_because = unfit
-    row.drained = state.record.drained
-    row.drained_because = state.record.drained_because
-    row.unready_because = "" if state.role is Role.LEADER else state.fitness.unready
-    row.term = state.term
+    _put_lasting(row, standing)
+    _put_standing(rules, row, standing)
     row.last_heard_seconds = 0.0
-    row.mute = is_vote_embargoed(rules, state, now)
-    row.leader = state.leader or "" if leads_or_follows(state, now) else ""
-    row.hears.extend(reached(rules, state, now))
-    row.controllee.CopyFrom(_controllee(rules, state.controllee))
     row.controllee.check.CopyFrom(_check(rules, state.check))
     put_replica(row, copy_now(state, now))
     return row
@@ -243,17 +232,22 @@ def _peer_row(
     if peer.heard_at >= 0:
         row.last_heard_seconds = (now - peer.heard_at) / 1000
     row.role = UNREACHABLE
-    if peer.standing is not None:  # These values stay true while the peer is silent.
-        row.drained = peer.standing.drained
-        row.drained_because = peer.standing.drained_because
-        row.term = peer.standing.term
+    if peer.standing is not None:
+        _put_lasting(row, peer.standing)
         put_replica(row, copy_of(state, peer, now))
-        if reaches(rules, peer, now):  # These were true only at its last message.
+        if reaches(rules, peer, now):
             _put_standing(rules, row, peer.standing)
     return row
 
 
+def _put_lasting(row: MemberStatus, standing: PeerState) -> None:
+    """What stays true while a member is silent."""
+    row.drained, row.drained_because = standing.drained, standing.drained_because
+    row.term = standing.term
+
+
 def _put_standing(rules: Rules, row: MemberStatus, standing: PeerState) -> None:
+    """What was true only at its last message."""
     row.role = standing.role.value
     row.reachable = True
     row.fit = standing.fit
