@@ -70,5 +70,5 @@ def test_every_trace_exists() -> None:
 
 
 def test_the_page_is_current(found: Found) -> None:
-    """docs/admin/faults.md is what `make docs` writes."""
-    assert (ROOT / "docs/admin/faults.md").read_text() == found[3], "make docs"
+    """docs/developer/faults.md is what `make docs` writes."""
+    assert (ROOT / "docs/developer/faults.md").read_text() == found[3], "make docs"

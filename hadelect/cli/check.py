@@ -246,7 +246,7 @@ def advice(config: Config) -> tuple[str, ...]:
         found.append(
             f"while the network is split, two {config.controllee.name}s may run; a witness, or a"
             " lock on a file system that both members share, rules that out:"
-            " docs/admin/arbitration.md"
+            " docs/admin/install.md"
         )
     if config.arbitration == "none" and voters >= 3:
         found.append(

@@ -69,6 +69,8 @@ FIRST_RELEASE = "0.1.0"  # It cannot take an agreed list.
 
 Replies = dict[str, StatusReply]  # By the member that answered.
 
+SAME = "the same"  # A value of `file` in JSON.
+
 
 @click.group()
 def member() -> None:
@@ -92,7 +94,7 @@ def list_members(source: ConfigSource, form: str) -> None:
         click.echo(json.dumps(_list_dict(status.agreed, rows), indent=2))
     else:
         _print_list(status.agreed, rows)
-    sys.exit(Exit.OK if all(row["file"] == "the same" for row in rows) else Exit.DEGRADED)
+    sys.exit(Exit.OK if all(row["file"] == SAME for row in rows) else Exit.DEGRADED)
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
@@ -140,7 +142,7 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
 def _row(each: MemberStatus, status: StatusReply, replies: Replies) -> dict[str, Any]:
     file = "not seen"
     if reply := replies.get(each.member):
-        file = file_difference(reply.agreed.file, status.agreed.now) or "the same"
+        file = file_difference(reply.agreed.file, status.agreed.now) or SAME
     return {
         "member": each.member,
         "priority": each.priority if each.HasField("priority") else None,

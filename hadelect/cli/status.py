@@ -236,6 +236,7 @@ def _explanation(reply: ExplainReply) -> RenderableType:
 # all rows share is noted once below the table: the version, and if need be the domain of the names.
 
 _NUMBERS = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "GID")  # To the right.
+_DISPENSABLE = ("PRIO", "TERM", "DRAINED")  # The order of rows and the other lines say as much.
 PIPE_WIDTH = 100_000  # A pipe has no width; lines are not folded, so that grep finds them whole.
 
 _COLOURS = {
@@ -323,8 +324,8 @@ class Members:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
-        layouts = [("", 2), ("", 1), (ending, 1)]
-        tables = [_members(self.view, self.me, hidden, gap) for hidden, gap in layouts]
+        layouts = [("", 2, ()), ("", 1, ()), (ending, 1, ()), (ending, 1, _DISPENSABLE)]
+        tables = [_members(self.view, self.me, *layout) for layout in layouts]
         fitting = (t for t in tables if _width(console, options, t) <= options.max_width)
         yield next(fitting, tables[-1])
 
@@ -342,10 +343,12 @@ def _common_ending(names: list[str]) -> str:
     return endings.pop()
 
 
-def _members(view: StatusReply, me: str, hidden: str, gap: int) -> Table:
+def _members(view: StatusReply, me: str, hidden: str, gap: int, without: Sequence[str]) -> Table:
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, me, hidden) for row in view.members]
     for row in rows:
+        for column in without:
+            del row[column]
         if not any(each.HasField("replica") for each in view.members):
             del row["STATE"]
         if len(versions) < 2:

@@ -119,7 +119,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("<X>_STATUS", ARGUMENTS, "", "command that exits with 0 if it runs, 3 if it is stopped; anything else is unknown, which is not stopped"),
     Variable("<X>_STATUS_INTERVAL", SECONDS, "2", "between two STATUS commands", 0.1, DAY),
     Variable("<X>_STATUS_TIMEOUT", SECONDS, "5", "a STATUS that takes longer is unknown", 0.1, 600),
-    Variable("<X>_KILL", ARGUMENTS, "", "command that surely kills it; majority needs this or <X>_UNIT"),
+    Variable("<X>_KILL", ARGUMENTS, "", "command that surely kills it; majority and lock need this or <X>_UNIT"),
     Variable("<X>_KILL_TIMEOUT", SECONDS, "", "for KILL and the STATUS that verifies it; below HAD_LEASE_MARGIN; default: three quarters of that", 0.01, 600),
     Variable("<X>_UNIT", TEXT, "", "its systemd unit, or the directory of its cgroup v2, which is killed and verified; with a unit START, STOP and STATUS are `systemctl` unless they are set"),
     Variable("HAD_FENCE_TREE", WORD, "auto", "how all processes of the scheduler are killed and verified", words=("auto", "namespace", "cgroup", "subreaper")),

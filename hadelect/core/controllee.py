@@ -607,7 +607,9 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if old is None:
         return  # Replication is not configured.
     state.replica = new
-    if not (changed.silent and old.lag_ms):  # Silence does not make a copy younger.
+    # A silent daemon's lag goes on from its last report: 2 s at 10.0 is 5 s at 13.0. If it was 0,
+    # the client has put in the length of the silence, and that counts from now.
+    if not (changed.silent and old.lag_ms):
         state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
     if new.problem != old.problem:

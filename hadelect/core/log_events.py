@@ -2,6 +2,7 @@
 
 To add a kind, add a line to `Kind` and call `state.log(Kind.NEW, field=…)`. The name of a kind, in
 lower case, and the names of its fields are in users' histories: keep them. A sentence may change.
+A kind that is no longer written may go, unless milestones.py reads it.
 If `monitor`, the page or `history --moves` must know of it, see runtime/telemetry/milestones.py.
 """
 

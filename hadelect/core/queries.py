@@ -264,6 +264,8 @@ def mode_trouble(rules: Rules, state: State) -> str:
 #
 # A lag of 0 says that the copy equals the leader's files. The replication daemon reports at once
 # when that ends, so 0 stays 0 as long as such a report would reach us.
+# Example with a lease of 10 s: a peer reports 2 s at 20.0, so at 23.0 we show 5 s. Had it reported
+# 0, we would show 0 until 25.0 (half a lease), and 6 s at 26.0.
 
 UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknown".
 

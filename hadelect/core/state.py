@@ -301,7 +301,7 @@ class State(Frozen):
     silent_when_ready: bool = False  # That daemon is silent, and its last word was "ready".
     gate: Gate = Gate()
     fitness: Fitness = Fitness()
-    relapses: int = 0  # How often we led and became unfit again; doubles the cooldown.
+    relapses: int = 0  # Cooldowns in a row, the present one included.
     ask_at: Millis | None = None  # When the primary asks for its place.
     spares: Name | None = None  # The leader that a new primary does not ask, because of a reload.
     ending: bool = False  # Shutdown: after the leadership, write the record, say Goodbye, quit.

@@ -79,9 +79,7 @@ class Authority:
         """It ends with the authority at the latest. Raises SetupError."""
         end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
         if end <= _now():
-            raise SetupError(
-                "the authority has ended; docs/admin/configure.md says how to change it"
-            )
+            raise SetupError("the authority has ended; docs/admin/install.md says how to change it")
         key = ec.generate_private_key(ec.SECP256R1())
         names = [_alternative_name(host) for host in dict.fromkeys(map(_plain, hosts))]
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]

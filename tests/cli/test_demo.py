@@ -29,7 +29,7 @@ def test_the_demo(arbitration: str) -> None:
     answer = typed("demo", *words, within=110)
     assert answer.returncode == 0, answer.stdout + answer.stderr
     assert "overlaps of two schedulers: 0" in answer.stdout
-    found = re.search(r"(\d+) blows, (\d+) failovers", answer.stdout)
+    found = re.search(r"(\d+) faults, (\d+) failovers", answer.stdout)
     assert found is not None
     assert found[1] == found[2]
     for blow in ("SIGKILL to the daemon", "SIGKILL to the supervisor"):

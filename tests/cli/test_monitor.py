@@ -438,7 +438,7 @@ def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.Mon
 
 # --- The manual ---
 
-PAGE = (ROOT / "docs/admin/monitor.md").read_text()
+PAGE = (ROOT / "docs/reference/monitor.md").read_text()
 
 
 def test_the_line_for_cron_works_as_typed(monitored: Monitored) -> None:

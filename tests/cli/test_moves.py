@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.cli.moves import move_line, moves_in
 from hadelect.runtime.telemetry.leaders import Answers, in_order
-from hadelect.runtime.telemetry.milestones import Source, milestone_of
+from hadelect.runtime.telemetry.milestones import Mark, Milestone, Source, milestone_of
 from tests.cli.monitored_days import lived
 
 
@@ -34,6 +34,20 @@ def test_a_power_cut(without: str) -> None:
     assert move_line(move).endswith(
         "cm1 -> cm2  3.0 s without a scheduler  no Alive from cm1 for 3.0 s"
     )
+
+
+@pytest.mark.parametrize("answered", [{"cm2"}, {"cm1", "cm2"}])
+def test_a_false_alarm_ends_no_leadership(answered) -> None:
+    """cm1 has led since before the first line."""
+    ordered = [
+        Milestone(97, "cm2", Mark.LOST, 64, other="cm1"),
+        Milestone(101, "cm2", Mark.FOLLOWS, 64, other="cm1"),
+        Milestone(5000, "cm2", Mark.LOST, 64, other="cm1"),
+        Milestone(5003, "cm2", Mark.LEADS, 65),
+        Milestone(5003.2, "cm2", Mark.RUNS, 65),
+    ]
+    (move,) = moves_in(ordered, Answers(6000, frozenset(answered), {}))
+    assert (move["from"], move["to"], move["gap_seconds"]) == ("cm1", "cm2", 3.2)
 
 
 def test_nobody_saw_the_end() -> None:

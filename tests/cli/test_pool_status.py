@@ -2,12 +2,20 @@
 
 from pathlib import Path
 
+from google.protobuf.json_format import ParseDict
+
 from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.text import stranger
-from hadelect.pb.control_pb2 import Agreement, MemberStatus, PoolProposal, StatusReply
+from hadelect.pb.control_pb2 import (
+    Agreement,
+    MemberStatus,
+    PoolProposal,
+    StatusReply,
+    TaggedWarning,
+)
 from hadelect.runtime.admin.health import leaders
-from hadelect.runtime.admin.status import NOBODY_FIT
+from hadelect.runtime.admin.status import NOBODY_FIT, status_dict
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"
@@ -134,3 +142,11 @@ def test_a_refused_member_does_not_deny_the_leader() -> None:
     c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], warnings=[NOBODY_FIT])
     assert not merge_answers(answers(a, c)).warnings
     assert merge_answers(answers(c)).warnings == [NOBODY_FIT]
+
+
+def test_a_warning_is_known_by_its_tag_also_over_http() -> None:
+    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, **DOWN)])
+    tag = TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text="other words")
+    c = view(C, [row(C, 0)], warnings=[tag.text], tagged=[tag], failures_left=0)
+    over_http = ParseDict(status_dict(c), StatusReply(), ignore_unknown_fields=True)
+    assert not merge_answers(answers(a, over_http)).warnings

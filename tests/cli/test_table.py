@@ -38,6 +38,14 @@ def test_eighty_columns() -> None:
     assert " ".join(third.split()) == "cm3 0 PASSIVE (no vote) 7 - NO yes 0.1 s 0.0.9"
 
 
+def test_eighty_columns_with_addresses_and_copies() -> None:
+    reply = worst(["10.77.0.1:51450", "10.77.0.2:51450", "10.77.0.3:51450"])
+    reply.members[2].replica.CopyFrom(ReplicaStatus(version="128.15", lag_seconds=1))
+    reply.members[2].version = reply.members[0].version
+    (third,) = (line for line in drawn(reply, 80) if line.startswith("10.77.0.3:51450 "))
+    assert " ".join(third.split()[1:]) == "PASSIVE (no vote) - 128.15 (-1.0 s) NO 0.1 s"
+
+
 def test_room_enough() -> None:
     """Where they fit, names are whole."""
     lines = drawn(worst(CLUSTER), 120)

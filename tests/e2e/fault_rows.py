@@ -1,4 +1,4 @@
-"""The rows of docs/admin/faults.md, section by section.
+"""The rows of docs/developer/faults.md, section by section.
 
 A row is written when its test is: `@proves(key)`. What it says is what the test asserts.
 """
@@ -194,7 +194,7 @@ STATE = (
           "the next scheduler starts on them; each member keeps one saved copy of the state before, and `status` is not OK",
           HowLong.REPAIR, "`hadelect state forget NAME` on each member; or `hadelect state restore NAME --reason …` in a pause", BY_SEEDS),
     Fault("odd_files", "nothing: the state has a pipe, a link loop, an unreadable file, or a time of 1901 or 2378",
-          "replication goes on; [some of this is not kept](replication.md#what-a-copy-keeps)", HowLong.NOTHING, "nothing", NOT_SIMULATED + "it has no files"),
+          "replication goes on; [some of this is not kept](../admin/replication.md#what-a-copy-keeps)", HowLong.NOTHING, "nothing", NOT_SIMULATED + "it has no files"),
     Fault("standby_damaged", "files of a standby's copy",
           "they never become the state, even if that member leads next: they become a saved copy, and the newest version replaces them",
           HowLong.START, "look at the saved copy; then `hadelect state forget NAME`", BY_SEEDS),

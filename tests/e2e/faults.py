@@ -23,8 +23,8 @@ class HowLong(Enum):
     RESTART = "at once; the next time the backoff of a local restart", 0.0, 1.0
     PROBES = "its failed probes, then its stop time and a local restart", 0.0, 4.0
     STOP = "its own stop time", 0.0, 8.0  # Less than the lease that the tests take: not by that.
-    LEASE = "one lease + 1 % + two rounds of 0.5 s", 1.01, 1.0
-    START = "two leases (an entry waits to hear of a leader, then votes are asked)", 2.0, 1.0
+    LEASE = "after the lease", 1.01, 1.0
+    START = "less than two leases", 2.0, 1.0
     SILENCE = "15 s, the longest lease of any pool", 0.0, 15.0
     PAUSE = "the rest of the pause, and a fifth of its length", 1.0, 12.0
     REPAIR = "until it is repaired", 0.0, 0.0

@@ -55,8 +55,8 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
     with browser(third, tmp_path) as page:
         page.goto(f"http://{third.address}:9460/")
         has("h1", f"{first.address} leads")
-        has("header", "NEGOTIATOR runs")
         has("#members", "copy of the state")
+        has("[data-state=good]", "NEGOTIATOR runs", "survives 1 failure")
         assert first.cli("pause", "--reason", "<b>new</b> switches").returncode == 0
         has("h1", "nobody takes over")
         has("header", "<b>new</b> switches")
@@ -78,7 +78,9 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
         second.power_off()
         has("h1", f"{first.address} leads")
         has("#changes", f"takes over from {second.address}")
+        has("[data-state=warn]", "degraded")
         picture("dead")
+        assert "<i>new</i> kernel, by " in first.cli("history", "--moves").stdout
         third.end()
         has("h1", f"No answer from {third.address}")
         picture("stale")

@@ -42,7 +42,7 @@ class Site:
         return leader
 
     def install(self, host: Host, release: Path) -> None:
-        """The steps of docs/admin/operate.md, "Upgrades"."""
+        """The steps of docs/admin/upgrade.md."""
         assert host.end() == 0, host.tail()
         assert host.replication is not None
         host.replication.terminate()

@@ -236,7 +236,7 @@ def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
         assert leader.pids_of("condor_negotiator")[0] == pids[0]
         restart = "systemctl try-restart hadelect-replication hadelect-had"
         for machine in standbys:
-            machine.sh(manual.typed("operate.md", restart))
+            machine.sh(manual.typed("upgrade.md", restart))
             all_ok(machine)
         assert old in leader.sh("hadelect status")
         leader.sh(restart)

@@ -330,7 +330,7 @@ def test_purging_stops_the_member_and_keeps_saved_copies(cluster: Cluster) -> No
     witness, saved = cluster.login, "/var/lib/hadelect/replication/aside"
     witness.sh(f"systemctl is-active hadelect-had; mkdir -p {saved}/7.42; touch {saved}/7.42/queue")
     witness.sh("cp -aH /usr/lib/hadelect/current /opt/clone")  # For the next story.
-    assert saved in witness.sh(manual.typed("operate.md", "apt-get purge hadelect") + " -y")
+    assert saved in witness.sh(manual.typed("install.md", "apt-get purge hadelect") + " -y")
     assert witness.sh("find /var/lib/hadelect ! -type d").split() == [f"{saved}/7.42/queue"]
     witness.sh("! pgrep -f 'hadelect[.]supervisor' && test ! -e /usr/lib/hadelect")
 

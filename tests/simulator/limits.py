@@ -1,4 +1,4 @@
-"""The three limits of the README that a simulated day can reach: two schedulers run, as stated.
+"""The three limits of the manual that a simulated day can reach: two schedulers run, as stated.
 
 The referees ask here only when they are about to stop a day. The report counts such days.
 

@@ -11,7 +11,7 @@ Safety is judged at every change of a tree, a role or a disk:
 5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
 Stability: after `settle`, no leader changes and no tree ends unless the ledger names a cause.
-Three limits that the README states are exceptions to 1 and 2; they are counted (limits.py).
+Three limits that the manual states are exceptions to 1 and 2; they are counted (limits.py).
 """
 
 from itertools import combinations

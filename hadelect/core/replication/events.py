@@ -36,7 +36,7 @@ class Advert:
 
     @property
     def lag_ms(self) -> Millis:
-        """How many milliseconds of changes a start on `line` could lose."""
+        """The sender's lag, for `state list`. `status` shows `lag.lag_ms` instead."""
         if self.age_ms >= UNKNOWN_MS:
             return UNKNOWN_MS
         still = 0 if self.idle_ms >= UNKNOWN_MS else self.idle_ms

@@ -1,4 +1,8 @@
-"""The lag of our copy: how much a start on it could lose now. It is never too short.
+"""The lag of our copy: how much a start on it could lose now.
+
+It errs on the long side, except that it omits an advert's usual time on the way, and shows 0 for up
+to FRESH_MS after an idle leader's check. Its way to the screen: Checked, `on_taken`,
+`reports.announce`, `on_advert`, `lag_ms`, `reports.report`, then HAD's `queries.aged`.
 
 The lag runs from `current_as_of` to the end of the last leadership, or to now while somebody leads.
 It rests on what a leader has verified, and on a small stored record (records.py):
@@ -7,6 +11,9 @@ It rests on what a leader has verified, and on a small stored record (records.py
 2. A member that led after that may have started on other files than ours. So the lag counts from
    the last time at which we had all that this member had.
 3. Any other member can vouch for a version, until we hear of a term that it did not know.
+
+Example of 1: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We hold that
+version, so it is current as of 10.0. If nothing more comes, the lag at 14.0 is 4 s.
 
 Example of 2: cm1 is cut off at 10:00:00 and writes on. cm2 takes over, and confirms our copy until
 10:00:40. Then cm1 leads again, out of our reach. We last had all of cm1's files at 10:00:00.
@@ -29,7 +36,7 @@ from hadelect.core.versions import Lineage, TermEnd, continues, newer, within
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32
-FRESH_MS = 1_000  # A leader whose files were unchanged so shortly ago is idle.
+FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0.
 # Hearsay counts only if it gains so much. Otherwise two members would make each other's copy
 # younger with every advert, by its time on the way.
 HEARSAY_GAIN_MS = 500
@@ -167,7 +174,10 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
-    """The held version has all that was written to our live files before `until`."""
+    """The held version has all that was written to our live files before `until`.
+
+    Called after a snapshot, and after each check that finds the files unchanged.
+    """
     mine, confirmed = state.lag.match(rules.me), state.lag.confirmed
     if not provenance.are_ours(state) or until <= mine.copied_until:
         return
@@ -273,7 +283,10 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
-    """The shortest delay of an advert on this stream, allowing for 1 % of clock drift."""
+    """The shortest delay of an advert on this stream, allowing for 1 % of clock drift.
+
+    It includes the offset between the two clocks, so it may be negative.
+    """
     if advert.sent_at is None:
         return peer.usual
     took = Millis(now - advert.sent_at)
@@ -283,6 +296,7 @@ def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
 
 
 def extra_delay(peer: Peer, advert: Advert, now: Millis) -> int:
+    """Example: arrival minus `sent_at` is usually 70.0 s, and now 72.0 s. It is 2 s late."""
     if advert.sent_at is None or peer.usual is None:
         return 0
     return now - advert.sent_at - peer.usual

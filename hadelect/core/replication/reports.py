@@ -86,7 +86,11 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
-    """HAD lets a lag above 0 grow while there is a leader: it must learn where that stops."""
+    """Whether to report although only the lag may have changed.
+
+    Between reports HAD adds the time that passes (`queries.aged`). So report at once when the lag
+    becomes 0, leaves 0, or the leader goes; otherwise at most once in `slow_beat_ms`.
+    """
     is_time = state.now >= state.sent.report_due
     if (new.lag_ms == 0) != (old.lag_ms == 0):
         return True

@@ -107,8 +107,7 @@ def other_warnings(view: StatusReply) -> list[str]:
 
 
 def _unreachable(view: StatusReply, name: str) -> str:
-    reasons = dict.fromkeys(one.because for one in view.tagged if one.member == name)
-    why = f" ({'; '.join(reasons)})" if reasons else ""
+    why = next((f" ({one.because})" for one in view.tagged if one.member == name), "")
     return f"{name} is unreachable{why}; see `systemctl status hadelect-had` there"
 
 

@@ -405,8 +405,14 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "members": [_member_dict(row) for row in reply.members],
         "faults": list(judge_pool(reply).faults),
         "warnings": list(reply.warnings),
+        "tagged": [_tagged_dict(one) for one in reply.tagged],
         "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
     }
+
+
+def _tagged_dict(one: TaggedWarning) -> dict[str, Any]:
+    kind = TaggedWarning.Kind.Name(one.kind) if one.kind in TaggedWarning.Kind.values() else None
+    return {"kind": kind, "text": one.text, "member": one.member, "because": one.because}
 
 
 def _paused_dict(known: Hold) -> dict[str, Any]:

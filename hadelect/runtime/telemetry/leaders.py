@@ -84,14 +84,19 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
     lost = next((one for one in ordered if one.kind is Mark.LOST), None)
     if lost is None or (spans and spans[0].begin <= lost.at):
         return spans
-    return [Span(lost.other, lost.term, -inf, lost.at, exact=False, heard=True), *spans]
+    # The first leader began before all lines: only a candidate names it.
+    later = [span for span in spans if (span.member, span.term) != (lost.other, lost.term)]
+    first = Span(lost.other, lost.term, -inf, later[0].begin if later else answers.now, exact=False)
+    heard = _heard_until(first, first.end, ordered)
+    return [replace(first, end=heard or first.end, heard=heard is not None), *later]
 
 
 def reason_for(span: Span, before: Span | None) -> Milestone | None:
     """The line that says why this leadership began: the last leader's, if that gave way."""
-    gave_way = span.first is not None and span.first.cause in GAVE_WAY
-    left = before.last if before and gave_way else None
-    return left if left and left.kind is Mark.LEFT else span.first
+    left = before.last if before and before.last and before.last.kind is Mark.LEFT else None
+    if span.first is None:  # Its own history is not read.
+        return left if left and left.cause != Cause.LOST_AUTHORITY.value else None
+    return left if left and span.first.cause in GAVE_WAY else span.first
 
 
 def _spans(

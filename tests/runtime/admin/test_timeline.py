@@ -54,6 +54,10 @@ def lived(monkeypatch: pytest.MonkeyPatch) -> Any:
     return live
 
 
+def off_in(world: World) -> list[str]:
+    return [name for name in world.names if not world.machines[name].up]
+
+
 def leads_now(world: World) -> str | None:
     running = [name for name in world.names if (t := world.machines[name].tree) and t.running]
     return running[-1] if running else None
@@ -101,8 +105,7 @@ def told(histories: Histories, leader: str | None, now: float, off=()) -> list[t
 def test_who_led(lived: Any, story: str, periods: list[tuple[Any, ...]]) -> None:
     """From when to when, though a leader that ends badly does not write it in time."""
     histories, world = lived(story)
-    off = [name for name in world.names if not world.machines[name].up]
-    assert told(histories, leads_now(world), world.now / 1000, off) == periods
+    assert told(histories, leads_now(world), world.now / 1000, off_in(world)) == periods
 
 
 def test_who_led_by_the_others_word(lived: Any) -> None:
@@ -129,7 +132,7 @@ def test_many_stories(lived: Any) -> None:
     for trace in sorted((*TRACES.glob("case1*.trace"), *TRACES.glob("story_*.trace"))):
         histories, world = lived(trace.stem)
         leader, now = leads_now(world), world.now / 1000
-        found = told(histories, leader, now)
+        found = told(histories, leader, now, off_in(world))
         open_ones = [member for member, _, until, _ in found if until is None]
         assert open_ones == ([leader] if leader else []), trace.name
         if "none" not in trace.read_text().split("----")[0]:

@@ -1,0 +1,89 @@
+"""What README and the administrators' pages tell people to type can be typed."""
+
+import re
+import shlex
+from pathlib import Path
+
+import click
+import pytest
+from rich.console import Console
+
+from hadelect.cli.main import cli
+from hadelect.cli.status import pool_table
+from hadelect.config.schema import VARIABLES
+from hadelect.pb.control_pb2 import ReplicaStatus
+from hadelect.runtime.admin.health import judge_pool
+from tests.cli.stand_in_members import leading, row, view
+
+ROOT = Path(__file__).parents[1]
+README = ROOT / "README.md"
+ADMINISTRATORS = [README, *sorted((ROOT / "docs/admin").glob("*.md"))]
+GENERATED = {"variables.md", "faults.md"}
+each_page = pytest.mark.parametrize("page", ADMINISTRATORS, ids=lambda page: page.name)
+
+
+def commands_in(text: str) -> list[list[str]]:
+    found = re.findall(r"`hadelect ([^`]+)`|^(?: {4}|\$ )hadelect (.+)$", text, re.MULTILINE)
+    return [shlex.split(inline or block, comments=True) for inline, block in found]
+
+
+def unknown_in(words: list[str]) -> list[str]:
+    """Commands and options that do not exist."""
+    command = cli
+    while isinstance(command, click.Group) and words and not words[0].startswith("-"):
+        context = click.Context(command)
+        if words[0] not in command.list_commands(context):
+            return words[:1]
+        command, words = command.get_command(context, words[0]), words[1:]
+    options = {name for one in command.params for name in one.opts}
+    return [word for word in words if word.startswith("-") and word not in options]
+
+
+@each_page
+def test_commands_and_their_options_exist(page: Path) -> None:
+    assert [words for words in commands_in(page.read_text()) if unknown_in(words)] == []
+
+
+def test_a_wrong_command_is_found() -> None:
+    text = "`hadelect state redo`, `hadelect drain cm1 --now`\n\n    hadelect drill  # -x"
+    assert [unknown_in(words) for words in commands_in(text)] == [["redo"], ["--now"], []]
+
+
+@each_page
+def test_variables_exist(page: Path) -> None:
+    text = re.sub(r"\b(NEGOTIATOR|SLURMCTLD|PBS_SERVER)_", "<X>_", page.read_text())
+    named = set(re.findall(r"(?<![\w.])(?:HAD|REPLICATION|<X>)_[A-Z_]*[A-Z]\b", text))
+    assert named - {variable.name for variable in VARIABLES} == set()
+
+
+@each_page
+def test_make_has_these_targets(page: Path) -> None:
+    targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert set(re.findall(r"(?:`|^ {4})make ([\w-]+)", page.read_text(), re.MULTILINE)) <= set(
+        targets
+    )
+
+
+def test_the_readme_shows_what_status_prints() -> None:
+    rows = [leading("cm1:51450", 1), row("cm2:51450", 0), row("login:51450", None)]
+    for one in rows:
+        one.term, one.version, one.proved_at = 64, "0.3.0", 1_795_626_000
+        one.controllee.name, one.controllee.since = "SLURMCTLD", "2026-11-25T17:01:22Z"
+    for head in rows[:2]:
+        head.replica.CopyFrom(ReplicaStatus(version="64.42"))
+    reply = view("cm1:51450", rows, pool="hadelect", failures_left=1)
+    console = Console(width=80, no_color=True)
+    with console.capture() as captured:
+        console.print(pool_table(reply, judge_pool(reply)))
+    printed = "".join(f"{line.rstrip()}\n" for line in captured.get().splitlines())
+    assert f"$ hadelect status\n{printed}```" in README.read_text()
+
+
+def words_in(pages) -> int:
+    return sum(len(re.findall(r"\S*\w\S*", page.read_text())) for page in pages)
+
+
+def test_the_manual_stays_short() -> None:
+    written = [page for page in (ROOT / "docs").rglob("*.md") if page.name not in GENERATED]
+    assert words_in(ADMINISTRATORS) <= 14_000
+    assert words_in([README, *written]) <= 30_000
