@@ -565,8 +565,7 @@ def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None
         state.warn(Kind.STATE_READY_WITH_LOSS, took_ms=took_ms, version=version, loss=ran.because)
     else:
         state.log(Kind.STATE_READY, took_ms=took_ms, version=version)
-    state.gate = Gate()
-    replica_gate.allow_start(rules, state, run.cause, run.old)
+    replica_gate.on_prepared(rules, state, run)
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:

@@ -78,11 +78,15 @@ def believed(state: State, *terms: Term) -> Term:
 
 def known_term(state: State) -> Term:
     """The term that we report: the highest proven, or named by leaders or holders of state."""
-    mine = state.replica
     named = [entry.leadership.term for entry in state.known]
-    if mine is not None and mine.known is not None:
-        named.append(mine.known.term)
-    return believed(state, *named)
+    return believed(state, *named, term_known_to(state.replica))
+
+
+def term_known_to(copy: Replica | None) -> Term:
+    """The highest term that our replication daemon reports."""
+    if copy is None:
+        return NO_TERM
+    return max(copy.known.term if copy.known else NO_TERM, copy.forgotten_term)
 
 
 def with_doubt(

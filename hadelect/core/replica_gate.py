@@ -28,6 +28,7 @@ from hadelect.core.queries import (
     reaches,
     reported_copy,
     seconds,
+    term_known_to,
     turn_of,
 )
 from hadelect.core.replication.events import LeaderUpdate
@@ -57,7 +58,7 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
         allow_start(rules, state, cause, old)
         return
     run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
-    state.gate = Gate(run, state.now)
+    state.gate = Gate(run, state.now, known=newest_heard(state))
     state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
     state.do(run)
 
@@ -79,6 +80,23 @@ def allow_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> N
     given_up = wanted[0] if wanted else None
     state.leading = replace(state.leading, must_prepare=False, backs_off=False, given_up=given_up)
     commands.start(rules, state, cause, old)
+
+
+def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
+    """Start, unless we have heard of a newer state than the daemon was asked about.
+
+    Example: cm1 has no copy and asks at 10.0. The network heals at 11.5, and HAD hears of cm2's
+    copy. At 12.0 the daemon, whose streams are not up yet, answers that there is none.
+    """
+    mine, leading = state.replica, state.leading
+    assert mine is not None
+    assert leading is not None
+    state.leading = replace(leading, given_up=newest([state.gate.known, mine.known]))
+    state.gate = Gate()
+    if heard_of_newer(rules, state):
+        start(rules, state, run.cause, run.old)
+    else:
+        allow_start(rules, state, run.cause, run.old)
 
 
 def heard_of_newer(rules: Rules, state: State) -> bool:
@@ -192,10 +210,11 @@ def writes_under(rules: Rules, state: State) -> Term:
     one. That happens when members lost their records. The fencing token stays the term that was
     voted for. (In mode none the leadership itself gets a higher term.)
     """
-    known = state.replica.known if state.replica else None
-    if known is None or not rules.counts_votes:
+    forgotten = [copy.forgotten_term for _, copy in replicas(rules, state)]
+    known = max([term_known_to(state.replica), *forgotten])
+    if not known or not rules.counts_votes:
         return state.term
-    own = next_term(Term(known.term - 1), rules.seat(rules.me))
+    own = next_term(Term(known - 1), rules.seat(rules.me))
     return max(state.term, own) if own <= MAX_TERM and credible(state, own) else state.term
 
 
@@ -214,7 +233,7 @@ def tick(state: Draft) -> None:
     if gate.run is None or gate.retry_at is None or state.now < gate.retry_at:
         return
     run = replace(gate.run, id=state.next_run_id(), term=state.term)
-    state.gate = replace(gate, run=run, retry_at=None)
+    state.gate = replace(gate, run=run, retry_at=None, known=newest_heard(state))
     state.do(run)
 
 

@@ -246,6 +246,7 @@ class Gate:
     retry_at: Millis | None = None
     because: str = ""  # Why the last preparation failed.
     flushed: bool = False  # The last copy of this leadership was requested.
+    known: Version | None = None  # The newest that we had heard of when we asked.
 
 
 class State(Frozen):

@@ -115,6 +115,9 @@ class Replica:
     # but unlike a problem it keeps no scheduler from starting.
     warnings: tuple[str, ...] = ()
     fetched_percent: int | None = None  # Of a version that takes long to come; only to be shown.
+    # A leadership above all that HAD knows, because of which the copy counts as too old. The
+    # members may have lost their records: then the next versions must get a higher term.
+    forgotten_term: Term = NO_TERM
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

@@ -76,7 +76,7 @@ class Break(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -86,6 +86,7 @@ class Replica(_message.Message):
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     FETCHED_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    FORGOTTEN_TERM_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -95,7 +96,8 @@ class Replica(_message.Message):
     unreachable: _containers.RepeatedCompositeFieldContainer[Unreachable]
     warnings: _containers.RepeatedScalarFieldContainer[str]
     fetched_percent: int
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ...) -> None: ...
+    forgotten_term: int
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ...) -> None: ...
 
 class Unreachable(_message.Message):
     __slots__ = ("member", "because")

@@ -583,6 +583,23 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     assert member.state.role is Role.PASSIVE
 
 
+def test_a_state_that_is_heard_of_during_the_preparation_is_asked_about() -> None:
+    """Seed 418764: the daemon's answer was about less. It is asked once more, not for ever."""
+    member, _ = elected(Replica())
+    member.hear(B, Report(standing(replica=copy_of(9))))
+    effects = ended(member, DONE)
+    assert not of(effects, Start)
+    assert asked(effects).errand is PREPARE
+    assert of(ended(member, DONE), Start)
+
+
+def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
+    member = running(copy_of(5))
+    member.feed(ReplicaChanged(copy_of(5, forgotten_term=257)))
+    assert leader_update(RULES, member.state).term == 320
+    assert standing_of(RULES, member.state, member.now).known_term == 257
+
+
 def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
     member = standby(copy_of(5, lag_ms=4_000))
     member.wait(1_200)

@@ -291,6 +291,17 @@ REPLICATION = (
         test("core/test_replica_gate.py::test_a_leader_that_never_ran_makes_way_for_a_newer_state"),
     ),
     Mutant(
+        "an answer about less counts for all that HAD has heard",
+        "core/replica_gate.py",
+        "    if heard_of_newer(rules, state):\n",
+        "    if False:\n",
+        "a member without a copy starts on nothing, beside one that has the state",
+        test(
+            "core/test_replica_gate.py"
+            "::test_a_state_that_is_heard_of_during_the_preparation_is_asked_about"
+        ),
+    ),
+    Mutant(
         "only a ready member is an heir",
         "core/replica_gate.py",
         "(copy.ready or (mine.problem and copy.version is not None))",

@@ -331,6 +331,7 @@ class Daemon(Sleeper):
     def change_term(self, effect: ChangeTerm) -> None:
         self.world.counters["terms taken without touching the scheduler"] += 1
         self.world.say(self.name, f"NEGOTIATOR of term {effect.term} goes on as {effect.to}")
+        self.machine.replication.term_raised(effect.term, effect.to)
         if effect.term in self._killed:
             self._killed += (effect.to,)
         self._command(lambda: self.supervisor.change_term(effect.term, effect.to))

@@ -126,6 +126,12 @@ class Side(Replication):
     def lacks_state(self) -> bool:
         return self.store.lacks_state
 
+    def term_raised(self, term: Term, to: Term) -> None:
+        """The leadership is the same, also if its replication daemon is not there to hear it."""
+        seen = self.pool.referees.seen[self.machine.name]
+        if seen.last.term == term and self.pool.daemon_of(self.machine.name) is None:
+            seen.last = replace(seen.last, term=to)
+
     def exec_failed(self, term: Term) -> None:
         self.pool.referees.seen[self.machine.name].exec_failed = term
 

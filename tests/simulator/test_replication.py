@@ -8,7 +8,7 @@ from hadelect.core.effects import Run
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.core.replication.effects import Concern, ErrandDone, Install, Save, Snapshot
-from hadelect.core.replication.events import Event, Heard
+from hadelect.core.replication.events import Event, Heard, LeaderUpdate
 from hadelect.core.replication.state import Decision, ReplicationRules, State
 from hadelect.core.versions import BreakCause, Lineage, Version
 from hadelect.core.vocabulary import (
@@ -98,6 +98,19 @@ def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None
     pool.world.run_for(500)
     assert pool.world.leaders() == [CM2]
     assert pool.world.machines[CM2].tree is None
+
+
+@pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
+def test_copies_catch_up_with_a_leadership_that_all_hads_have_forgotten(mode: Arbitration) -> None:
+    """Seed 413787: they stayed "too old" for ever."""
+    pool = pool_with(size=2, mode=mode, faults=ReplicaFaults(max_lag_ms=5_000))
+    daemon = pool.daemon_of(CM2)
+    present = daemon.state.had.update
+    daemon.feed(LeaderUpdate(None, Term(257)))
+    daemon.feed(present)
+    pool.world.run_for(2 * SETTLE_MS)
+    assert daemon.replica.lag_ms < 5_000
+    assert pool.stores[CM2].held.version.term > 257
 
 
 def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:

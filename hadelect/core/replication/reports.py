@@ -14,7 +14,7 @@ from hadelect.core.replication.had_requests import ACCEPT, has_not_answered, how
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, Role, State
 from hadelect.core.versions import Replica, newer
-from hadelect.core.vocabulary import NO_TERM, Millis
+from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 LATE_CHECK_MS = 100  # A leader's advert follows each Checked. Without one, it waits so much longer.
 
@@ -77,12 +77,22 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         unreachable=lines.unreachable(rules, state),
         warnings=tuple([text for one in state.warned for text in one.texts]),
         fetched_percent=state.job.percent,
+        forgotten_term=forgotten_term(rules, state),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):
         due = Millis(state.now + rules.slow_beat_ms)
         state.sent = replace(state.sent, report=replica, report_due=due)
         state.do(Report(replica))
+
+
+def forgotten_term(rules: ReplicationRules, state: State) -> Term:
+    """Example: we know that term 257 was led. All HADs lose their records, and elect term 1. No
+    confirmation of that leader covers what 257 wrote, so our lag would grow for ever.
+    """
+    term, update = state.terms.highest_foreign, state.had.update
+    is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
+    return term if is_forgotten else NO_TERM
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:

@@ -226,6 +226,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         ],
         warnings=fit_warnings(replica.warnings),
         fetched_percent=replica.fetched_percent,
+        forgotten_term=replica.forgotten_term,
     )
 
 
@@ -255,34 +256,35 @@ def put_version(version: Version | None) -> replication_pb2.Version | None:
     )
 
 
-def take_replica(copy: replication_pb2.Replica) -> Replica:
+def take_replica(message: replication_pb2.Replica) -> Replica:
     """Raises ProtocolError."""
-    bounded(len(copy.unreachable), "unreachable", MAX_PEERS)
-    is_fetching = copy.HasField("fetched_percent")
+    bounded(len(message.unreachable), "unreachable", MAX_PEERS)
+    is_fetching = message.HasField("fetched_percent")
     return Replica(
-        version=take_version(copy.version) if copy.HasField("version") else None,
-        known=take_version(copy.known) if copy.HasField("known") else None,
-        ready=copy.ready,
-        lag_ms=Millis(bounded(copy.lag_ms, "lag_ms", MAX_NUMBER)),
-        problem=words(copy.problem, "problem"),
-        led=Term(bounded(copy.led, "led", MAX_NUMBER)),
+        version=take_version(message.version) if message.HasField("version") else None,
+        known=take_version(message.known) if message.HasField("known") else None,
+        ready=message.ready,
+        lag_ms=Millis(bounded(message.lag_ms, "lag_ms", MAX_NUMBER)),
+        problem=words(message.problem, "problem"),
+        led=Term(bounded(message.led, "led", MAX_NUMBER)),
         unreachable=tuple(
             (Name(text(one.member, "unreachable")), words(one.because, "because"))
-            for one in copy.unreachable
+            for one in message.unreachable
         ),
-        warnings=fit_warnings(copy.warnings),
-        fetched_percent=min(copy.fetched_percent, 100) if is_fetching else None,
+        warnings=fit_warnings(message.warnings),
+        fetched_percent=min(message.fetched_percent, 100) if is_fetching else None,
+        forgotten_term=Term(bounded(message.forgotten_term, "forgotten_term", MAX_NUMBER)),
     )
 
 
-def take_version(copy: replication_pb2.Version) -> Version:
+def take_version(message: replication_pb2.Version) -> Version:
     """Raises ProtocolError."""
-    if not copy.digest or not copy.sequence:
+    if not message.digest or not message.sequence:
         raise ProtocolError("version: sequence and digest are needed")
     return Version(
-        Term(bounded(copy.term, "term of a version", MAX_NUMBER)),
-        bounded(copy.sequence, "sequence of a version", MAX_NUMBER),
-        digits(copy.digest, "digest of a version"),
+        Term(bounded(message.term, "term of a version", MAX_NUMBER)),
+        bounded(message.sequence, "sequence of a version", MAX_NUMBER),
+        digits(message.digest, "digest of a version"),
     )
 
 
