@@ -92,7 +92,7 @@ def __reduce__(self) -> tuple[object, ...]: return {name}, _frozen.values_of(sel
 def make_plain(kind: ast.ClassDef, known: dict[str, Fields], changes: set[tuple[str, ...]]) -> None:
     """If `kind` is a frozen value, make it a plain class. `known`: those before it in its file."""
     base = ast.unparse(kind.bases[0]) if kind.bases else ""
-    is_marked = any("frozen=True" in ast.unparse(mark) for mark in kind.decorator_list)
+    is_marked = any("frozen" in ast.unparse(mark) for mark in kind.decorator_list)
     if not (is_marked or base == "Frozen" or base in known):
         return
     own = {ast.unparse(it.target): it for it in kind.body if isinstance(it, ast.AnnAssign)}

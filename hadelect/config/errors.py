@@ -6,10 +6,10 @@ A finding is one line: the place, what is written there, what is allowed, and th
 from collections.abc import Iterable
 from typing import Self
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Place:
     """Where a value comes from: a line of a file, the environment, the command line, a default."""
 
@@ -42,7 +42,7 @@ def in_full(line: str) -> str:
     return line.in_full if isinstance(line, PublicLine) else line
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Finding:
     place: Place
     text: str  # The written value, and what is allowed.

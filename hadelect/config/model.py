@@ -7,12 +7,12 @@ for the core.
 from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import Path
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 RECORD_FILE = "election.record"  # In HAD_STATE_DIR, from a member's first start on.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Address:
     """One HAD_LIST entry. `name` is the member's name: the entry as written, without `<>`."""
 
@@ -21,7 +21,7 @@ class Address:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ServiceAddress:
     """HAD_SERVICE_ADDRESS."""
 
@@ -37,7 +37,7 @@ class ServiceAddress:
         return self.interface.network.prefixlen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ExternalSpec:
     """The commands with which another manager runs the scheduler."""
 
@@ -51,7 +51,7 @@ class ExternalSpec:
     status_interval: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ControlleeSpec:
     """Everything that the supervisor needs to run the scheduler."""
 
@@ -65,7 +65,7 @@ class ControlleeSpec:
     external: ExternalSpec | None = None  # Used instead of argv.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ErrandSpec:
     """One of the administrator's commands: a hook, the probe or the fence command."""
 
@@ -74,7 +74,7 @@ class ErrandSpec:
     timeout: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class CheckSpec:
     """How often the probe runs, and how many failures in a row count."""
 
@@ -82,7 +82,7 @@ class CheckSpec:
     failures: int = 3
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LogSpec:
     path: Path | None = None  # None = stderr.
     max_bytes: int = 10_000_000
@@ -92,14 +92,14 @@ class LogSpec:
     variable: str = "HAD_LOG"  # The variable that names the file, for error messages.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class TlsSpec:
     cert: Path
     key: Path
     ca: Path
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReplicationSpec:
     """The settings of this member's replication daemon. HAD uses some of them too."""
 
@@ -120,7 +120,7 @@ class ReplicationSpec:
     log: LogSpec
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Config:
     pool: str
     me: Address
@@ -190,7 +190,7 @@ class Config:
         return self.state_dir / "replication.sock"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PoolView:
     """The addresses of the members and how to connect, for a client that only asks them."""
 
@@ -206,7 +206,7 @@ class PoolView:
     lock_file: Path | None = None  # HAD_LOCK_FILE, in mode lock.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class MonitorSpec:
     """The settings of `hadelect monitor`."""
 

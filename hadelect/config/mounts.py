@@ -8,12 +8,12 @@ import re
 from functools import lru_cache
 from pathlib import Path
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 MOUNTINFO = Path("/proc/self/mountinfo")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Mount:
     parent: int  # The id of the mount that it is mounted on.
     point: Path

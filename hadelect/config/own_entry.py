@@ -18,12 +18,12 @@ from pathlib import Path
 from hadelect.config.errors import Refused, Unresolved
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 RESOLVE_SECONDS = 2.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Host:
     """The name and the addresses of this host."""
 

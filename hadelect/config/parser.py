@@ -15,7 +15,7 @@ from pathlib import Path
 
 from hadelect.config import schema
 from hadelect.config.errors import ConfigError, Finding, Place, Refused, printable
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
 #
@@ -36,7 +36,7 @@ _SIMPLE = re.compile(r"\$\(\s*([\w./]+)\s*(?::((?:[^()]|\([^()]*\))*))?\)")
 _SUBSYSTEM = "had."
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Definition:
     name: str  # As written.
     text: str  # As written, not expanded.

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.config.model import ControlleeSpec
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class StatePlace:
     path: Path
     source: str  # For people: what names this path.

@@ -13,7 +13,7 @@ import pwd
 from collections.abc import Iterable
 from enum import Enum
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 
 class Kind(Enum):
@@ -45,7 +45,7 @@ class Change(Enum):
     NEVER = "all stopped"  # Members with different values refuse each other.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Variable:
     name: str
     kind: Kind

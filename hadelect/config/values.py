@@ -28,7 +28,7 @@ from hadelect.config.schema import (
     Variable,
     builtins,
 )
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import LONGEST_LEASE_MS
 
 _OPERATORS: dict[type, Callable[[float, float], float]] = {
@@ -663,7 +663,7 @@ LONGEST_LEASE = LONGEST_LEASE_MS / 1000
 LEAST_MARGIN = 1 / 6  # Of the lease.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Timing:
     """All in seconds."""
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Protocol, assert_never
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Message, Probe, ProbeReply
 from hadelect.core.vocabulary import (
@@ -17,7 +17,7 @@ from hadelect.core.vocabulary import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Send:
     """Send on the stream to a peer; the message is lost if there is no stream."""
 
@@ -25,7 +25,7 @@ class Send:
     message: Message
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class SendDatagram:
     """Send by UDP. A Probe also makes the runtime open a new connection to the peer."""
 
@@ -33,7 +33,7 @@ class SendDatagram:
     message: Probe | ProbeReply
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Record:
     """The data that a member must remember over a restart. The list of voters is stored with it.
 
@@ -66,7 +66,7 @@ class Record:
     mode: str = ""  # The confirmed HAD_ARBITRATION, or NO_MODE (mode.py); "" = it knows of none.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Persist:
     """Write the record to disk; then send `then` and report Persisted."""
 
@@ -74,7 +74,7 @@ class Persist:
     then: tuple[Send, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Start:
     """Start the scheduler; its tree gets SIGKILL at `deadline` (our own CLOCK_BOOTTIME)."""
 
@@ -82,7 +82,7 @@ class Start:
     deadline: Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Extend:
     """Move the deadline; the supervisor client checks that this is acknowledged."""
 
@@ -90,7 +90,7 @@ class Extend:
     deadline: Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class EndLeadership:
     """End the scheduler for good, and reveal the term's secret. STOPPED reports the end.
 
@@ -102,7 +102,7 @@ class EndLeadership:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ChangeTerm:
     """The running tree of `term` goes on as `to`: its leader took a higher term."""
 
@@ -110,7 +110,7 @@ class ChangeTerm:
     to: Term
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class EndRun:
     """End the scheduler, gracefully first, and keep leading. STOPPED (not `asked`) reports it."""
 
@@ -118,7 +118,7 @@ class EndRun:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Run:
     """Run an administrator's command, or ask the replication daemon. CommandFinished answers.
 
@@ -133,14 +133,14 @@ class Run:
     new: Name | None = None  # The leader after.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Cancel:
     """Kill this command, it is not needed any more. CommandFinished still reports its end."""
 
     id: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Emit:
     """Tell people: log, history, metrics, traces. Nothing in the pool depends on this."""
 
@@ -156,7 +156,7 @@ class Emit:
         return str(self.event)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Answer:
     """The reply to an operator's command."""
 
@@ -166,7 +166,7 @@ class Answer:
     unknown: bool = False  # Not ok, but not refused either: it has begun, and may go on.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Quit:
     """End this daemon cleanly: all is stopped, sent and written."""
 

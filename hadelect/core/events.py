@@ -1,6 +1,6 @@
 """Everything that can happen to a member."""
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import DeathProof, Hello, Message
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
@@ -15,14 +15,14 @@ from hadelect.core.vocabulary import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Tick:
     """Time went by. `due`: when we wanted to wake up; if it is later now, we were not scheduled."""
 
     due: Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Received:
     """A member's message. The runtime has checked pool, sender and (except in Hello) identity."""
 
@@ -30,7 +30,7 @@ class Received:
     message: Message
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerRefused:
     """A peer that must not take part: other identity, our own name, or too new a protocol.
 
@@ -44,14 +44,14 @@ class PeerRefused:
     lacks_state: str = ""  # Of the lock: why the scheduler's state is not here either.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class DeathNotice:
     """A leader's supervisor revealed this secret, so the leader's scheduler is dead."""
 
     proof: DeathProof
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class SupervisorReady:
     """No process of an earlier run is left. The hash is that of the next leadership's secret."""
 
@@ -59,14 +59,14 @@ class SupervisorReady:
     has_program: bool = True  # False: it was started as a witness, and cannot run the scheduler.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class OrphanStillRunning:
     """A process of an earlier run cannot be killed: stay PRE and unfit until it is gone."""
 
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ForeignControllee:
     """The scheduler's program runs on this machine, but hadelect did not start it. Empty text: it
     has ended.
@@ -75,14 +75,14 @@ class ForeignControllee:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReadinessChanged:
     """Why the scheduler would be of no use on this machine yet; empty text: it would be."""
 
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ControlleeChanged:
     """The state of the process tree of `term`, verified by the supervisor.
 
@@ -102,7 +102,7 @@ class ControlleeChanged:
     next_secret_hash: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class CommandFinished:
     """How the command of that Run ended."""
 
@@ -111,7 +111,7 @@ class CommandFinished:
     because: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReplicaChanged:
     """Our replication daemon reports on our copy of the state, or has fallen silent."""
 
@@ -119,7 +119,7 @@ class ReplicaChanged:
     silent: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReplicationLogged:
     """News for people: versions were kept aside, an operator accepted a loss …"""
 
@@ -127,20 +127,20 @@ class ReplicationLogged:
     warning: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Persisted:
     """The record with this serial number, and all before it, are on disk."""
 
     serial: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PersistFailed:
     serial: int
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Handover:
     """Operator: move the leadership. `force`: even if the stop failed or no member is fit."""
 
@@ -151,7 +151,7 @@ class Handover:
     dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Drain:
     """Operator: a drained member does not lead until it is undrained."""
 
@@ -161,7 +161,7 @@ class Drain:
     force: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Retry:
     """Operator: the cause is repaired, so forget the failures of this member and its cooldown."""
 
@@ -169,7 +169,7 @@ class Retry:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ChangePool:
     """Operator: the pool shall have these members. `seen`: the configuration that this changes.
 
@@ -186,7 +186,7 @@ class ChangePool:
     dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ForcePool:
     """Operator: these members are gone for good, and without them no majority is left."""
 
@@ -195,7 +195,7 @@ class ForcePool:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class HoldPool:
     """Operator: the leader keeps the scheduler, nobody else may lead. `hold` None: that is over.
 
@@ -211,7 +211,7 @@ class HoldPool:
     dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Restart:
     """Operator: end the scheduler and start it again here. The leadership goes on."""
 
@@ -219,14 +219,14 @@ class Restart:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Shutdown:
     """Clean stop of this daemon (SIGTERM)."""
 
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Reloaded:
     """The configuration was read again: `rules` are valid from the next step on.
 

@@ -2,20 +2,18 @@
 
 A daemon has some 200 such classes, and each step makes a few new values. With real dataclasses,
 generating their methods took a fifth of the daemon's start, and running them took most of the
-simulator's time. The type checker sees dataclasses.dataclass and dataclasses.replace.
-
-A class without slots has a __dict__ for values that are computed once (cached_property). A
-copy computes them again.
+simulator's time.
 """
 
-from collections.abc import Callable
+from functools import cached_property
 from types import new_class
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
 
 import msgspec
 
+T = TypeVar("T")
+
 if TYPE_CHECKING:
-    from dataclasses import dataclass as dataclass  # noqa: PLC0414 - re-exported
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
 
     class Frozen(msgspec.Struct):
@@ -29,23 +27,24 @@ else:
     class Frozen(msgspec.Struct, frozen=True):
         pass
 
-    def dataclass(*, frozen: bool, slots: bool = False) -> Callable[[type], type]:
-        """Make a class of immutable values from a class with annotated fields."""
-        assert frozen
 
-        def made(kind: type) -> type:
-            body = {k: v for k, v in vars(kind).items() if k not in {"__dict__", "__weakref__"}}
-            options = {"frozen": True, "dict": not slots}
-            return new_class(kind.__name__, (msgspec.Struct,), options, lambda to: to.update(body))
+@dataclass_transform(frozen_default=True)
+def frozen_struct(kind: type[T]) -> type[T]:
+    """Build a msgspec.Struct from annotated fields; `dataclasses.asdict` does not work on it.
 
-        return made
+    A class with a `cached_property` gets a __dict__ for it. A copy computes the value again.
+    """
+    body = {k: v for k, v in vars(kind).items() if k not in {"__dict__", "__weakref__"}}
+    caches = any(isinstance(member, cached_property) for member in body.values())
+    options = {"frozen": True, "dict": caches}
+    return new_class(kind.__name__, (msgspec.Struct,), options, lambda to: to.update(body))
 
 
 astuple = msgspec.structs.astuple
 
 
 def is_frozen(kind: Any) -> bool:
-    """Whether `kind` was made by `dataclass`."""
+    """Whether `kind` was made by `frozen_struct`."""
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 

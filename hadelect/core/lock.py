@@ -26,7 +26,7 @@ from collections.abc import Generator
 from typing import Any, assert_never
 
 from hadelect.core.effects import Record
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -58,7 +58,7 @@ from hadelect.core.vocabulary import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Claim:
     """What the name of the lock says."""
 
@@ -73,12 +73,12 @@ class Claim:
 # --- What a Lock asks of the file system. Each answer comes with the time when it came. ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class FindClaim:
     """Which name has the lock? Answer: its Claim."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Rename:
     """Answer: whether the lock still had the old name. False, too, if an answer was lost."""
 
@@ -86,26 +86,26 @@ class Rename:
     new: Claim
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Read:
     """Answer: the agreed configuration with this id."""
 
     id: ConfigId
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Write:
     """Answer: None, once it is on the server's disk."""
 
     config: PoolConfig
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Touch:
     """Write something beside the lock, and remove it. Answer: None."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Remember:
     """This is the pool's lock: use no other one, after a reboot, too. Answer: None."""
 

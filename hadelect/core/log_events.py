@@ -8,7 +8,7 @@ If `monitor`, the page or `history --moves` must know of it, see runtime/telemet
 
 from enum import Enum, unique
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 
 @unique
@@ -125,7 +125,7 @@ class Kind(Enum):
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LogEvent:
     kind: Kind
     fields: tuple[tuple[str, int | str], ...] = ()

@@ -5,7 +5,7 @@ Every message travels in an envelope (pool, sender, protocol version, identity d
 digest) that the runtime checks. From a peer of another identity, only its Hello is read.
 """
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     NO_CONFIG,
@@ -23,7 +23,7 @@ from hadelect.core.vocabulary import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class DeathProof:
     """The secret of one leadership. It proves that the old scheduler is dead."""
 
@@ -32,7 +32,7 @@ class DeathProof:
     secret: str  # Hex; its SHA-256 (hex) was in every Alive of that leadership. "" = not known.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Controllee:
     """The state of the sender's scheduler, for status and for peers' decisions."""
 
@@ -43,7 +43,7 @@ class Controllee:
     restarts: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerState:
     """A member's report about itself, sent to every peer."""
 
@@ -69,7 +69,7 @@ class PeerState:
     lock: str = ""  # Mode lock: names the lock that its leader uses; "" = not known.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Hello:
     """First on every stream: all that must be equal, in full, so that a refusal can name it."""
 
@@ -83,14 +83,14 @@ class Hello:
     double: bool = False  # It refuses the receiver: it hears another process of that name.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Report:
     """A sign of life from members that do not lead, or an answer that needs no other message."""
 
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Alive:
     """The leader's heartbeat. An ack of it extends the leader's authority."""
 
@@ -101,7 +101,7 @@ class Alive:
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class AliveAck:
     """Answers the Alive sent at `sent_at`. Counts only if `standing` names (term, leader).
 
@@ -114,7 +114,7 @@ class AliveAck:
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Leader:
     """A new leader announces itself, once to all."""
 
@@ -123,7 +123,7 @@ class Leader:
     secret_hash: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PreVote:
     """Would you vote for me? Binds nobody. `silent`: the leader that the sender no longer hears."""
 
@@ -133,14 +133,14 @@ class PreVote:
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PreVoteReply:
     round: Millis
     refusal: VoteDenial | None  # None = granted.
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class VoteRequest:
     """A candidate asks for a vote in this term (HTCondor's SEND_ID)."""
 
@@ -152,7 +152,7 @@ class VoteRequest:
     config: ConfigId = NO_CONFIG  # The votes are counted by this agreed configuration.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Vote:
     """The sender has promised this lease, and its vote is on disk.
 
@@ -164,7 +164,7 @@ class Vote:
     replica: Replica | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Refused:
     """The sender does not vote for the candidate in this term."""
 
@@ -173,14 +173,14 @@ class Refused:
     standing: PeerState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Withdraw:
     """The candidate gave up and counts no vote of this term any more: its voters are free."""
 
     term: Term
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Resign:
     """The leader's scheduler is verified dead: voters are free, `successor` may stand at once."""
 
@@ -190,7 +190,7 @@ class Resign:
     planned: bool = False  # Nothing is wrong with the leader.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class AskHandover:
     """The primary asks the leader to hand over to it."""
 
@@ -198,21 +198,21 @@ class AskHandover:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class OffersConfig:
     """The agreed configuration that the sender has, or offers as leader (pool_config.py)."""
 
     config: PoolConfig
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class HoldsConfig:
     """The sender has this agreed configuration on its disk."""
 
     id: ConfigId
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ProposesLease:
     """The file of the sender has another lease than before: the leader may agree on it."""
 
@@ -220,14 +220,14 @@ class ProposesLease:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Goodbye:
     """The sender leaves on purpose."""
 
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Probe:
     """A datagram that asks a silent leader whether it is alive."""
 
@@ -235,7 +235,7 @@ class Probe:
     sent_at: Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ProbeReply:
     """The answer to a Probe, also a datagram."""
 

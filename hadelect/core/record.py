@@ -12,7 +12,7 @@ from typing import Any, assert_never
 from hadelect.core import member
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
-from hadelect.core.frozen import dataclass, is_frozen, names_of, replace, stored_names
+from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
 from hadelect.core.state import Decision, State
 from hadelect.core.text import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
@@ -33,7 +33,7 @@ class NotPlain(ValueError):
     """The JSON value does not fit the type that was asked for."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Codec:
     encode: Callable[[Any], Any]
     decode: Callable[[Any, str], Any]  # (JSON value, its place)
@@ -187,7 +187,7 @@ def tagged(structures: dict[str, Any]) -> Codec:
 FORMAT = 2
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Head:
     """First in every file: the software that wrote it, and both clocks at one instant."""
 
@@ -197,7 +197,7 @@ class Head:
     now: Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Beginning:
     """A member starts: the arguments of `boot`."""
 
@@ -208,7 +208,7 @@ class Beginning:
     digest: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Snapshot:
     """The file begins while the member runs: all that the member knew."""
 
@@ -217,14 +217,14 @@ class Snapshot:
     continues: bool  # Nothing is missing between the previous file and this one.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class NewRules:
     """A reload: later lines are decided by these rules."""
 
     rules: Rules
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Step:
     """One event. `digest`: "" = there was nothing to do, None = the step never returned."""
 
@@ -235,7 +235,7 @@ class Step:
     said: tuple[str, ...]  # The texts for people.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Foreign:
     """A line with values that our core does not know, as far as people can read it."""
 
@@ -307,7 +307,7 @@ def digest(effects: tuple[Effect, ...]) -> str:
     return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Played:
     """A replayed line: today's decision, and how it differs from the record ("" = it does not)."""
 

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Self
 
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
-from hadelect.core.frozen import Frozen, astuple, dataclass, replace
+from hadelect.core.frozen import Frozen, astuple, frozen_struct, replace
 from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
 from hadelect.core.text import not_known
@@ -32,7 +32,7 @@ LONG_AGO = Millis(-(10**12))
 NEVER = Millis(2**62)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerView:
     """A peer, as last heard."""
 
@@ -53,7 +53,7 @@ class PeerView:
     logged_refusal_at: Millis = LONG_AGO  # When that was logged.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Promise:
     """Until then, vote for nobody but `leader`. Term and leader identify what may void this."""
 
@@ -63,7 +63,7 @@ class Promise:
     life: str = ""  # The `life` in that leader's Hello; "" = not known.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class KnownLeadership:
     """A leadership that we heard of, and the hash that its secret must match."""
 
@@ -79,7 +79,7 @@ class Phase(Enum):
     VOTE = "vote"  # Ask for votes.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Candidacy:
     """Why this member stands for leader, and how far it got; also kept until it is its turn."""
 
@@ -112,7 +112,7 @@ class Candidacy:
         return replace(self, grants=grants, refusals=(*refusals, (name, refusal)))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ConfigChange:
     """A change of the agreed configuration that this leader is to bring about."""
 
@@ -124,7 +124,7 @@ class ConfigChange:
     failure: str = ""  # Why it is being taken back: then `settings` are the old ones.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LeaderlessHold:
     """A `disable` that this member begins without a leader (hold.py)."""
 
@@ -135,7 +135,7 @@ class LeaderlessHold:
     holders: tuple[Name, ...] = ()  # They have that step on disk.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LeaseWish:
     """The lease that the file of this member has since its last change, until the pool agrees."""
 
@@ -144,7 +144,7 @@ class LeaseWish:
     told_at: Millis = LONG_AGO  # When the leader was last told.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Offer:
     """An agreed configuration that this leader offers, until enough others have it on disk."""
 
@@ -154,7 +154,7 @@ class Offer:
     holders: tuple[Name, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LeaderState:
     """State that only a leader has."""
 
@@ -185,7 +185,7 @@ class LeaderState:
     offer: Offer | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ResignState:
     """A leader that resigns: it sends Alive until its tree is dead, then Resign to all."""
 
@@ -196,7 +196,7 @@ class ResignState:
     secret: str = ""  # Known already; Resign waits for HAD_POST_STOP.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Fitness:
     """Why this member should not lead; all texts empty = it is fit."""
 
@@ -211,7 +211,7 @@ class Fitness:
     until: Millis | None = None  # End of the cooldown; None = until the reason is gone.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Hooks:
     """The hooks that run or wait: in order, one at a time."""
 
@@ -224,7 +224,7 @@ class Hooks:
     farewell: Name | None = None  # The last leader that resigned, if that was planned.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Check:
     """The health probe of the running scheduler."""
 
@@ -237,7 +237,7 @@ class Check:
     hung: str = ""  # Why the scheduler is being ended; "" = it is not.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Gate:
     """The request to the replication daemon before a start, or after the end of the tree."""
 
@@ -313,7 +313,7 @@ class State(Frozen):
         return next(peer for peer in self.peers if peer.name == name)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Decision:
     state: State
     effects: tuple[Effect, ...] = ()

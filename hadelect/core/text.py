@@ -52,7 +52,7 @@ from hadelect.core.events import (
     SupervisorReady,
     Tick,
 )
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -165,7 +165,7 @@ class Topic(Enum):
     WOULD_LEAD_THEN = "would_lead_then"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Reason:
     """One line of an explanation. `holds_back`: it stops the member or a failover.
 

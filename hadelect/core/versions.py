@@ -17,13 +17,13 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 ENDS_KEPT = 64  # Earlier terms that a line names; older ones count as not contained.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Version:
     """The whole set of files, as the leader of `term` saved it; `sequence` counts from 1.
 
@@ -70,7 +70,7 @@ def break_cause(value: str) -> BreakCause:
     return next((cause for cause in BreakCause if cause.value == value), BreakCause.UNKNOWN)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Break:
     """The version at this place does not continue the one before it."""
 
@@ -83,7 +83,7 @@ class Break:
         return self.term, self.sequence
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Lineage:
     """A version and its origin: the last version of every earlier term, oldest first."""
 
@@ -98,7 +98,7 @@ class Lineage:
         return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Replica:
     """A member's report about its copy of the state: to peers and in status."""
 

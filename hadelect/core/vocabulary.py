@@ -9,7 +9,7 @@ from enum import Enum
 from functools import cached_property
 from typing import NewType
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 
 Name = NewType("Name", str)  # A member's name: its HAD_LIST entry, e.g. "cm1:51450".
 Term = NewType("Term", int)  # The number of one leadership: the fencing token.
@@ -137,7 +137,7 @@ class VoteDenial(Enum):
     OLD_CONFIG = "OLD_CONFIG"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Leadership:
     """One leadership. The pair identifies it everywhere, so that no two are confused."""
 
@@ -145,7 +145,7 @@ class Leadership:
     leader: Name
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Identity:
     """All that must be equal on all members; otherwise they refuse each other, with the reason."""
 
@@ -160,7 +160,7 @@ class Identity:
         return self.members + self.witnesses
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Hold:
     """One member keeps the scheduler, and nobody else may lead: see hold.py."""
 
@@ -177,7 +177,7 @@ class Hold:
         return Millis((self.until - self.since) * 1000 if self.until else 0)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PoolSettings:
     """What the members of a pool agree on: the voters' lists, the lease, and who holds it."""
 
@@ -196,7 +196,7 @@ ConfigId = tuple[Term, int]  # `term` and `number` of a PoolConfig; the newer on
 NO_CONFIG: ConfigId = (NO_TERM, 0)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PoolConfig:
     """The agreed configuration: leaders write it, a majority has it on disk (pool_config.py)."""
 
@@ -215,7 +215,7 @@ class PoolConfig:
         return self.now.hold or (self.before.hold if self.before else None)
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Rules:
     """One member's configuration: the pool and its timing. Lengths are in milliseconds.
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from itertools import islice
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.vocabulary import Cause
 from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
@@ -57,7 +57,7 @@ class What(Enum):
 CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FAILED)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Failure:
     what: What
     text: str
@@ -70,7 +70,7 @@ class Failure:
         return self.what in CRITICAL
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Present:
     """What the members answered just now."""
 
@@ -86,7 +86,7 @@ class Present:
     warnings: tuple[tuple[str, str], ...] = ()  # About the replicated state: member and text.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Limits:
     bound: float  # Seconds without a scheduler that a failover may take.
     missing: float  # Seconds after which a missing member is a failure.

@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.monitor.failures import Failure, What
 from hadelect.replication.disk import check_format
 from hadelect.replication.json_files import write
@@ -34,7 +34,7 @@ MOST_FAILURES = 500
 SAME = 30.0  # Seconds by which a failure may be placed otherwise once more is known.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Reading:
     """How far a member's history has been read."""
 
@@ -44,7 +44,7 @@ class Reading:
     ahead: float | None = None  # Its clock against this machine's then, in seconds.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Known:
     """A failure, and what was said of it."""
 
@@ -57,7 +57,7 @@ class Known:
         return not self.told or (self.failure.end is not None and not self.told_end)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Memory:
     since: float  # What ended before is not judged.
     looked_at: float = 0.0  # The time of the last run.

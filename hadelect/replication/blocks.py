@@ -12,7 +12,7 @@ from tempfile import TemporaryFile
 
 from xxhash import xxh3_128_digest
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.replication import disk
 from hadelect.replication.catalog import CHUNK, Catalog, Row, Rows
 from hadelect.replication.disk import GoneError
@@ -56,14 +56,14 @@ _readers = ThreadPoolExecutor(2, thread_name_prefix="reader")
 _thread_local = threading.local()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Piece:
     length: int  # Bytes read; less than asked for: the file ends there.
     digests: bytes
     sums: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class KnownBlocks:
     """The digests that a file had before, and the receivers of its content while it is hashed."""
 
@@ -132,7 +132,7 @@ def _hole(seed: int) -> Piece:
     return Piece(PIECE, ZERO_DIGEST * count, xxh3_128_digest(ZERO_BLOCK, seed) * count)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ExpectedBlocks:
     """The expected digests and sums of consecutive blocks of a file."""
 

@@ -20,7 +20,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import Break, Lineage, TermEnd, Version, break_cause
 from hadelect.core.vocabulary import Term
 from hadelect.replication import disk
@@ -104,7 +104,7 @@ class Row(NamedTuple):  # A tuple, because there are many.
 COLUMNS = ", ".join(f"e.{name}" for name in Row._fields)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class VersionRow:
     """A version of the catalog."""
 

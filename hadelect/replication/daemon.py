@@ -17,7 +17,7 @@ import grpc.aio
 from hadelect import __version__
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import Change
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Emit, Matter
 from hadelect.core.replication.events import (
     Advert,
@@ -124,7 +124,7 @@ class KeyUnreadable(Exception):
     """One line with the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Prepared:
     config: Config
     spec: ReplicationSpec
@@ -216,7 +216,7 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
         store.held,
         note.known,
         note.age_ms,
-        note.others,
+        note.highest_foreign,
         store.received,
         store.number,
         lag=note.lag,
@@ -238,7 +238,7 @@ QUIET = {Matter.VERSION, Matter.INSTALLED}  # Frequent: logged only with D_FULLD
 FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class MemberDeps:
     """The daemon's dependencies on its process."""
 

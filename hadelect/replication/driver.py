@@ -11,7 +11,7 @@ from functools import partial
 from tempfile import TemporaryFile
 from typing import IO, Any, Protocol, TypeVar
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Decided, carry_out
 from hadelect.core.replication.events import (
@@ -76,7 +76,7 @@ class Core(Protocol):
     def lag_at(self, rules: ReplicationRules, state: Any, now: Millis, /) -> Millis: ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class World:
     """Everything the effects touch."""
 
@@ -369,7 +369,7 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class FileTools:
     """The dependencies of FileWork."""
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.replication import disk
 from hadelect.replication.catalog import Row, Rows
 from hadelect.replication.manifest import MAX_NAME, MAX_PATH, Kind
@@ -75,7 +75,7 @@ EntryPath = tuple[int, bytes]  # Index of a root, and a path below it.
 MAX_OPEN = 16  # Directories that one tree keeps open.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Place:
     """A name in an open directory. Valid until the tree is asked for another one."""
 
@@ -204,7 +204,7 @@ class Tree:
         disk.remove_tree(place.directory, place.name)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Naming:
     """Not a generator: it is entered several times for each file of a copy."""
 
@@ -268,7 +268,7 @@ class Root:
 NOT_PERMITTED = "the replication daemon may not read it; change its mode or owner"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Found:
     """An entry on disk and the row that it should be; one of them may be missing."""
 
@@ -278,7 +278,7 @@ class Found:
     row: Row | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class View:
     """One side of one root, and the version that its rows are of."""
 

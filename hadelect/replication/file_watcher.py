@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Changed, Checked, Warned
 from hadelect.core.vocabulary import Millis
 from hadelect.replication.disk import printable
@@ -39,7 +39,7 @@ CHECK_SHARE = 0.05  # Of one processor. Costly checks come more rarely, and the 
 TICK_MS = 10  # The CPU time of a running process may be so old (open_files.py).
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Watched:
     roots: Sequence[Path]
     watches: Watches  # The store's: its next snapshot reads what they and a check have found.
@@ -156,7 +156,7 @@ class SnapshotTrigger:
 # --- All writes to the live files ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class CheckResult:
     is_written: bool
     is_complete: bool  # No write before the check is left unreported.

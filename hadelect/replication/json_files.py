@@ -134,7 +134,7 @@ def put_note(note: Note) -> dict[str, Any]:
         "format": FORMAT,
         "known": [known.term, known.sequence, known.digest] if known else None,
         "age_ms": note.age_ms,
-        "others": note.others,
+        "others": note.highest_foreign,
         "lag": msgspec.to_builtins(note.lag),
         "lag_of": note.lag_of,
         "at_ms": wall_ms(),

@@ -12,7 +12,7 @@ from enum import IntEnum
 
 from blake3 import blake3
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 BLOCK = 64 * 1024  # Bytes; the last block of a file is shorter.
 DIGEST = 32  # Bytes of a BLAKE3 digest.
@@ -42,7 +42,7 @@ class Kind(IntEnum):
     GONE = 4  # In the base, not in the version.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class EntryChange:
     """An entry of a version that is not the same in its base, or (GONE) only in its base.
 
@@ -66,7 +66,7 @@ class EntryChange:
     more: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class BlockRef:
     """`count` (1 to 16) consecutive blocks of one file: at most 1 MiB, read and sent as one."""
 

@@ -10,7 +10,7 @@ import re
 import stat
 import time
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 
 # A line of /proc/PID/maps for a shared, writable mapping: device, inode and path.
 _SHARED = re.compile(rb" .w.s \w+ (\w+):(\w+) (\d+) +(/.*)")
@@ -18,7 +18,7 @@ _SHARED = re.compile(rb" .w.s \w+ (\w+):(\w+) (\d+) +(/.*)")
 Inode = tuple[int, int]  # Device and inode number.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class OpenFiles:
     """Absolute paths, as the kernel has them."""
 

@@ -15,7 +15,7 @@ from blake3 import blake3
 from tenacity import RetryCallState
 
 from hadelect import __version__
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.text import stranger
 from hadelect.core.versions import Lineage
@@ -197,7 +197,7 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
 SILENT_SECONDS = 10.0  # Nothing heard for so long: the stream is dead, whatever TCP says.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class MessageSealer:
     """Seals outgoing messages and checks the seals of incoming ones."""
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.versions import BreakCause, Lineage
 from hadelect.core.vocabulary import NO_TERM, Term
@@ -78,7 +78,7 @@ def _overwrite(path: Path, content: bytes) -> None:
 # --- The file ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Stored:
     format: int = FORMAT
     term: int = NO_TERM

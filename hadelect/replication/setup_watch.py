@@ -13,7 +13,7 @@ from hadelect.config import state_faults
 from hadelect.config.model import Config
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, SharesFiles, Warned
 from hadelect.core.vocabulary import Name
 from hadelect.replication.accounts import account_faults, own_accounts
@@ -25,7 +25,7 @@ CHECK_SECONDS = 10.0  # Between two checks of paths and accounts.
 SCHEDULER_SECONDS = 60.0  # Between two looks at the scheduler's configuration; it runs a program.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class SetupDeps:
     config: Callable[[], Config]  # The one in force.
     peers: Callable[[], tuple[Name, ...]]

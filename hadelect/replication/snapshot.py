@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.versions import Lineage
 from hadelect.replication import disk
 from hadelect.replication.blocks import NOTHING_KNOWN, EarlyCopies, KnownBlocks, OnNewBlock, pieces
@@ -261,7 +261,7 @@ MAX_WARNINGS = 20  # At most so many warnings about skipped entries.
 LineOf = Callable[[str], Lineage]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PathsToCheck:
     """The paths to scan. `exact`: read all files, whatever their signatures say.
 
@@ -436,7 +436,7 @@ class _BlockChanged(Exception):
     """A block changed between the look and the copy."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class SnapshotResult:
     line: Lineage | None  # None: nothing has changed.
     warnings: tuple[str, ...]
@@ -445,7 +445,7 @@ class SnapshotResult:
     shadow: Shadow | None = None  # To be patched to this version.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Order:
     """See Store.snapshot."""
 

@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from hadelect.config.errors import printable
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Name
@@ -31,14 +31,14 @@ from hadelect.runtime.net.wire import put_replica, put_version
 # A query never waits for the store's thread, which may be busy with a long piece of work.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerView:
     name: Name
     trouble: str  # "": connected.
     advert: Advert | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class StateSources:
     """The sources of the view."""
 

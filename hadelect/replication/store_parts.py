@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import BreakCause
 from hadelect.replication.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.catalog import Catalog, Row, Rows, VersionRow
@@ -63,7 +63,7 @@ def _is_restore(version: VersionRow) -> bool:
 MIN_KEPT_SECONDS = 10.0  # Seconds.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class StoreParts:
     catalog: Catalog
     roots: list[Root]

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import grpc
 import grpc.aio
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import Lineage, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
@@ -94,7 +94,7 @@ class Busy(Exception):
     """The peer has too many transfers running."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class TransferDeps:
     """The dependencies of Uploads and Downloads."""
 

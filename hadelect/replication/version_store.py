@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
@@ -84,13 +84,13 @@ from hadelect.supervisor import state_lock
 # --- Options and answers of the store ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Options:
     lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a scheduler runs.
     keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Comparison:
     """The live files compared with the held version."""
 
@@ -101,7 +101,7 @@ class Comparison:
     other_directory: bool = False  # They differ, and are not where the held version was.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class KeptVersion:
     """A version that can be shown and restored."""
 

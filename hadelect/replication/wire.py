@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError, Message
 from hadelect.config import values
 from hadelect.config.errors import Refused as NoAddress
 from hadelect.config.model import Address
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.versions import ENDS_KEPT, Break, Lineage, TermEnd, break_cause
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
@@ -47,7 +47,7 @@ NONCE = 16  # Bytes of a nonce, and of `life`, the random id of a process.
 MAX_ACCOUNTS = 32  # More are not compared.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Greeting:
     """The first message of a stream, with the settings that both sides must share."""
 
@@ -59,7 +59,7 @@ class Greeting:
     compares_files: bool = False  # 0.2.0 and earlier do not.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Account:
     """A user or a group of one machine."""
 
@@ -68,7 +68,7 @@ class Account:
     is_group: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Envelope:
     """A parsed pb.Word. Its seal is not checked yet, since that depends on the stream."""
 
@@ -140,7 +140,7 @@ def take_break(message: pb.Break) -> Break:
 # --- From HAD ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Members:
     """The members of the pool, and where their replication daemons listen."""
 
@@ -241,7 +241,7 @@ def put_advert(advert: Advert) -> bytes:
         sure=advert.sure,
         age_ms=advert.age_ms,
         idle_ms=advert.idle_ms,
-        others=advert.others,
+        others=advert.highest_foreign,
         wrote=advert.wrote,
         clean=advert.clean,
         sent_at=advert.sent_at,
@@ -270,7 +270,7 @@ def take_advert(message: bytes) -> Advert:
         sure=advert.sure,
         age_ms=Millis(bounded(advert.age_ms, "age_ms", MAX_NUMBER)),
         idle_ms=Millis(bounded(advert.idle_ms, "idle_ms", MAX_NUMBER)),
-        others=Term(bounded(advert.others, "others", MAX_NUMBER)),
+        highest_foreign=Term(bounded(advert.others, "others", MAX_NUMBER)),
         wrote=Term(bounded(advert.wrote, "wrote", MAX_NUMBER)),
         clean=advert.clean,
         sent_at=sent_at(advert),

@@ -28,7 +28,7 @@ from hadelect.core.events import (
     Shutdown,
     Tick,
 )
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Message, Probe
 from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import Decision, State
@@ -104,7 +104,7 @@ class Observer:
         """Called at every wake-up of the core: `seconds` after it was due."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class World:
     """Everything that the effects act on."""
 

@@ -25,7 +25,7 @@ from hadelect.core import member
 from hadelect.core.effects import Emit
 from hadelect.core.events import Event, ForeignControllee, Handover, Reloaded
 from hadelect.core.explain import explain
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.state import Decision, State
@@ -102,7 +102,7 @@ class SupervisorLink(SupervisorPort, Protocol):
     def adjust(self, config: Config, program: Body | None) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class MemberDeps:
     """Dependencies that the process passes to its member."""
 
@@ -588,7 +588,7 @@ class Member:
 # Only changes are reported, after they have happened, and nothing here delays the event loop.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class EventReaders:
     log: Log
     history: History

@@ -11,7 +11,7 @@ from hadelect.config import values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
@@ -33,7 +33,7 @@ TO_TAKE_THE_LIST = (  # How to use the file's list instead of the one in force.
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Membership:
     voters: Voters
     addresses: tuple[Address, ...]  # Of every voter except this member.

@@ -7,7 +7,7 @@ import json
 from typing import Any
 
 from hadelect.core.effects import Record
-from hadelect.core.frozen import as_stored, dataclass, replace, stored_names
+from hadelect.core.frozen import as_stored, frozen_struct, replace, stored_names
 from hadelect.core.vocabulary import MAX_TERM, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.supervisor import double_slot_file
 
@@ -20,7 +20,7 @@ SINCE = {"file_lease_ms": 2, "drained_because": 2, "held_until": 3, "hold_expire
 TERMS = ("term", "led", "promised_term")  # The fields of Record that hold a term.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Voters:
     """A voters' list: HAD_LIST and HAD_WITNESS_LIST."""
 
@@ -28,7 +28,7 @@ class Voters:
     witnesses: tuple[Name, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Memory:
     """The content of the file."""
 

@@ -15,7 +15,7 @@ from typing import Protocol, assert_never
 from hadelect.config.errors import CHANGED, ConfigError, from_to, printable
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import VARIABLES, Change
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.runtime.net.tls import KeyPair, TlsError, read_and_try
 from hadelect.runtime.supervisor_client import next_program
 from hadelect.runtime.telemetry import log
@@ -31,7 +31,7 @@ from hadelect.supervisor.packets import Body
 _TLS = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Difference:
     """One variable whose text in force has changed. Everybody may read it."""
 
@@ -187,7 +187,7 @@ PATIENCE_SECONDS = 10.0  # For reading; after that a warning says that it hangs.
 PAUSE_SECONDS = 0.1  # Between two reloads, so that parsing does not keep a CPU core busy.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Found:
     """Everything that a reload needs: read, checked and opened."""
 
@@ -199,7 +199,7 @@ class Found:
     program: Body | None = None  # What the next start of the scheduler runs, if that has changed.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Outcome:
     differences: tuple[Difference, ...] = ()
     # Not empty = the reload was refused, the old configuration stays.

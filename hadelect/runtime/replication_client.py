@@ -31,7 +31,7 @@ from hadelect.core.events import (
     ReplicaChanged,
     ReplicationLogged,
 )
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
 from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
 from hadelect.core.replication.events import LeaderUpdate
@@ -67,7 +67,7 @@ class Counting(Protocol):
     def count(self, counts: pb.Counts) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ClientDeps:
     """Dependencies of the client."""
 

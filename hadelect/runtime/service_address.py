@@ -21,7 +21,7 @@ from pathlib import Path
 from hadelect.config.model import ServiceAddress
 from hadelect.config.service_address import SHORTEST_LEASE
 from hadelect.core.events import Event
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries import is_candidate_peer, reached
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import ControlleeState, Rules
@@ -45,7 +45,7 @@ class PlaceError(OSError):
     """This machine cannot take the address. The text has the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Place:
     device: netlink.Device
     # /32 or /128 if the device has the subnet already. Else the kernel could make it the source of
@@ -191,7 +191,7 @@ class Holder:
             del due[0]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class KeeperDeps:
     driver: Driver
     unready: Callable[[str], None]  # Gets why this member cannot take the address; "" = it can.

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime.admin.proofs import Proofs
 from hadelect.runtime.membership import Membership, in_force, proposed, rules_of, whose
@@ -65,7 +65,7 @@ def is_passing(error: Exception) -> bool:
     return early or (isinstance(cause, OSError) and cause.errno in PASSING)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Prepared:
     config: Config
     rules: Rules
@@ -153,7 +153,7 @@ class UsageError(Exception):
     """The command line has an unknown or invalid option."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Arguments:
     port: int | None = None
     config: Path | None = None

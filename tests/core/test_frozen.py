@@ -5,14 +5,15 @@ from functools import cached_property
 
 import pytest
 
+from hadelect.core.effects import Record
 from hadelect.core.events import Tick
-from hadelect.core.frozen import asdict, dataclass, is_frozen, names_of, replace
+from hadelect.core.frozen import as_stored, asdict, frozen_struct, is_frozen, names_of, replace
 from hadelect.core.member import step
 from hadelect.core.state import State
 from tests.core.member import LISTEN, Member, rules_of
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Point:
     x: int
     y: int = 0
@@ -21,7 +22,7 @@ class Point:
         return f"{self.x}/{self.y}"
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Line:
     """With something that is computed once."""
 
@@ -32,7 +33,7 @@ class Line:
         return self.ends[-1].x - self.ends[0].x
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Place:
     x: int
     y: int = 0
@@ -81,3 +82,7 @@ def test_the_working_copy_never_leaves_a_step() -> None:
     assert type(before) is type(after) is State
     with pytest.raises(AttributeError):
         after.term = 7
+
+
+def test_a_renamed_field_keeps_its_name_on_disk() -> None:
+    assert as_stored(Record(started_without_record=True))["forgetful"] is True

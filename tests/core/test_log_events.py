@@ -5,7 +5,12 @@ import string
 from pathlib import Path
 
 import hadelect.core
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.effects import Emit
+from hadelect.core.events import Reloaded
+from hadelect.core.log_events import Kind, LogEvent, logged
+from hadelect.core.record import decode, encode
+from hadelect.core.text import without_operator
+from tests.core.member import Member, of, rules_of
 
 SOURCES = [ast.parse(path.read_text()) for path in Path(hadelect.core.__file__).parent.glob("*.py")]
 
@@ -18,6 +23,22 @@ def test_a_sentence_and_its_fields() -> None:
 
 def test_an_operators_text_is_no_template() -> None:
     assert str(logged(Kind.DRAINED, because="{0} {x.y}")) == "drained by an operator: {0} {x.y}"
+
+
+def test_a_name_beside_the_reason_is_left_out_of_it() -> None:
+    assert without_operator("disk (swap) (ann)", "ann") == "disk (swap)"
+    assert without_operator("disk ()", "") == "disk ()"
+
+
+def test_an_event_comes_back_from_a_flight_record() -> None:
+    event = logged(Kind.LEADER_SILENT, leader="cm1", silence_ms=3049)
+    assert decode(LogEvent, encode(LogEvent, event)) == event
+
+
+def test_a_reload_without_a_change_is_a_kind_of_its_own() -> None:
+    member = Member(rules_of())
+    (emit,) = of(member.feed(Reloaded(member.rules, "any words", unchanged=True)), Emit)
+    assert emit.event.kind is Kind.RELOADED_UNCHANGED
 
 
 def kinds_in(node: ast.AST) -> list[Kind]:

@@ -5,7 +5,7 @@ from typing import Any, NewType
 
 import pytest
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.record import NotPlain, decode, encode
 
 Number = NewType("Number", int)
@@ -15,19 +15,19 @@ class Colour(Enum):
     RED = "red"
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Leaf:
     number: Number = Number(0)
     colour: Colour = Colour.RED
     name: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Other:
     yes: bool
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Tree:
     leaves: tuple[Leaf, ...]
     pair: tuple[str, int]

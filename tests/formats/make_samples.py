@@ -123,7 +123,7 @@ def replication() -> dict[str, str]:
             sure=True,
             age_ms=Millis(7),
             idle_ms=Millis(8),
-            others=Term(65),
+            highest_foreign=Term(65),
             wrote=Term(64),
             sent_at=Millis(123_456),
             asks=3,

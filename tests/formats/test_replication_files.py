@@ -176,7 +176,7 @@ def test_a_sample_of_the_note_is_read(tmp_path: Path) -> None:
     written = json.loads((HERE / "replication.note-1").read_text())
     assert note.known is not None
     assert [note.known.term, note.known.sequence, note.known.digest] == written["known"]
-    assert note.others == written["others"]
+    assert note.highest_foreign == written["others"]
     assert note.lag is None
 
 

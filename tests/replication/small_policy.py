@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import effects as do
 from hadelect.core.replication import events as ev
 from hadelect.core.replication.events import Advert
@@ -11,7 +11,7 @@ from hadelect.core.versions import Lineage, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class State:
     held: Lineage | None = None
     leads: Term = NO_TERM
@@ -27,7 +27,7 @@ class State:
     warned: tuple[ev.Warned, ...] = ()  # The last one of each topic.
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class Decision:
     state: State
     effects: tuple[do.Effect, ...] = ()

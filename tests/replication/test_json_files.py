@@ -40,7 +40,7 @@ def test_a_note_ages_while_nobody_runs(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65))))
     shifted(tmp_path, 3_600_000)
     note, troubles = read(tmp_path)
-    assert (note.known, note.others, troubles) == (KNOWN, 65, [])
+    assert (note.known, note.highest_foreign, troubles) == (KNOWN, 65, [])
     assert note.age_ms >= 3_600_500
 
 
@@ -75,7 +75,7 @@ def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
         known=KNOWN,
         age_ms=Millis(7),
         idle_ms=Millis(8),
-        others=Term(65),
+        highest_foreign=Term(65),
         sent_at=sent_at,
         asks=3,
         echoes=4,

@@ -16,7 +16,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from multiprocessing import get_context
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from tests.simulator import coverage
 from tests.simulator.limits import LIMITS
 from tests.simulator.operator_day import DONE, TYPED
@@ -28,7 +28,7 @@ CHUNK = 20  # Seeds for one worker at a time.
 PROGRESS = 1000  # Days between two lines that say how far a run is.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Outcome:
     seed: int
     virtual_ms: int

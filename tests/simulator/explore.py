@@ -26,7 +26,7 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 
 from hadelect.core.events import ChangePool, HoldPool
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import OffersConfig, PreVote
 from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import Phase, State
@@ -46,7 +46,7 @@ class Unsettled(Exception):
     """Not even when everything is delivered and woken in order."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Found:
     """What a search saw; `violation` names the law and the path to it."""
 

@@ -5,7 +5,7 @@ that happen now and then (0 = never).
 A weight's name is the name of a method of `chaos.Chaos`.
 """
 
-from hadelect.core.frozen import asdict, dataclass
+from hadelect.core.frozen import asdict, frozen_struct
 
 Range = tuple[int, int]
 
@@ -15,7 +15,7 @@ LATENESS_BORNE_MS = 150
 LOSS_BORNE = 0.05
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Faults:
     # Network; times in milliseconds.
     delay_ms: Range = (1, 2)

@@ -7,7 +7,7 @@ from typing import Any
 from hadelect.core import member
 from hadelect.core.effects import Persist, Send
 from hadelect.core.events import Event, Received
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import PeerState
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import LOCK, Millis, Name, Rules, Term
@@ -15,7 +15,7 @@ from hadelect.runtime.net.wire import ProtocolError, Wire
 from tests.simulator.world import Core
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Liar:
     """Says of itself what `lie` makes of its standing."""
 

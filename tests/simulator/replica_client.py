@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
 from hadelect.core.replication.effects import ErrandDone
 from hadelect.core.replication.events import Event as ReplicationEvent
@@ -37,7 +37,7 @@ EOF_MS = (0, 2)
 SILENT = "the replication daemon does not answer"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Daemons:
     """The members that the pool has agreed on."""
 

@@ -6,14 +6,14 @@ A weight's name is the name of a method of `replica_chaos.ReplicaChaos`.
 from random import Random
 from typing import Any
 
-from hadelect.core.frozen import asdict, dataclass, replace
+from hadelect.core.frozen import asdict, frozen_struct, replace
 from hadelect.core.vocabulary import Millis, Rules
 from tests.simulator.faults import Range
 
 LARGEST = 5  # Members and witnesses.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReplicaFaults:
     # Configured.
     max_lag_ms: Millis = Millis(300_000)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import policy
 from hadelect.core.replication.effects import Decided
 from hadelect.core.replication.events import Event, Found
@@ -11,7 +11,7 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Policy:
     boot: Callable[[ReplicationRules, Found, Millis], Decided] = policy.boot
     step: Callable[[ReplicationRules, Any, Event, Millis], Decided] = policy.step

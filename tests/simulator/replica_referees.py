@@ -154,7 +154,7 @@ class ReplicaReferees:
         """Whether a member has heard of that leadership, in its memory or on its disk."""
         daemon, store = self.pool.daemon_of(name), self.pool.stores[name]
         heard = [store.held and store.held.version, store.catalog.note.known]
-        others = store.catalog.note.others
+        others = store.catalog.note.highest_foreign
         if daemon is not None:
             heard.append(daemon.state.known)
             others = max(others, daemon.state.terms.highest_foreign)

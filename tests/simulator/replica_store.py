@@ -11,7 +11,7 @@ import dataclasses
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
 from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
@@ -39,7 +39,7 @@ class Trouble(Exception):
         self.failure = failure
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Kept:
     line: Lineage
     content: Content

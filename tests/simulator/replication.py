@@ -205,7 +205,7 @@ class ReplicationDaemon(Sleeper):
             store.held,
             note.known,
             Millis(note.age_ms + since),
-            note.others,
+            note.highest_foreign,
             catalog.received.line if catalog.received else None,
             catalog.number,
             lag=shifted(note.lag, -since) if note.lag else None,

@@ -34,7 +34,7 @@ from hadelect.core.events import (
     SupervisorReady,
     Tick,
 )
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import (
     Alive,
     Goodbye,
@@ -56,7 +56,7 @@ NEWEST = (Alive, PreVote, VoteRequest, Probe, ProbeReply)  # A newer one replace
 BLANK = Record(clean=True)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Parcel:
     """A message under way."""
 
@@ -68,7 +68,7 @@ class Parcel:
         return f"{self.source} to {self.to}: {text.words(self.message)}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Machine:
     """One member: its daemon (None: none runs), its disk (None: a new one), its tree (NO_TERM:
     none).
@@ -81,7 +81,7 @@ class Machine:
     secret: int = 0  # Serial of the next leadership's.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Node:
     now: Millis
     members: tuple[Machine, ...]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from hadelect.core import member
 from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Event
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules
 from tests.simulator.faults import Faults
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from tests.simulator.replication import Pool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Core:
     """What decides; the real one unless a test breaks it on purpose."""
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import Any, Protocol, assert_never
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import LagRecord, Provenance
 from hadelect.core.versions import BreakCause, Lineage, Replica, TermEnd, Version
@@ -28,7 +28,7 @@ class Concern(Enum):
     ALARM = "alarm"  # It may hold changes that the state has lost: the pool is not OK.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Save:
     because: str
     concern: Concern
@@ -40,7 +40,7 @@ class Save:
 # --- Work ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Scan:
     """Compare the live files with `held`, by stat(). Looked answers."""
 
@@ -49,7 +49,7 @@ class Scan:
     dated: bool = False  # Find out when they were changed last.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class OpenTerm:
     """Make a new version with the content of the one held; no file is read: `continued(onto, …)`.
 
@@ -61,7 +61,7 @@ class OpenTerm:
     term: Term
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Snapshot:
     """Take the live files as the next version: `continued(onto, term, …)`. Snapped answers.
 
@@ -80,7 +80,7 @@ class Snapshot:
     last: bool = False  # Full and without a gap, and the next scheduler waits for it.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Fetch:
     """Fetch that version from `source`, relative to `held`, or resume that. Fetched answers."""
 
@@ -89,7 +89,7 @@ class Fetch:
     line: Lineage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Install:
     """Switch the live files to a fetched version, or to `held` as a repair. Installed answers.
 
@@ -103,7 +103,7 @@ class Install:
     unsaved: bool = False  # As in Snapshot.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Restore:
     """Make that content live as a break, `continued(onto, term, …)`, under the lock. What it
     replaces is saved. Restored answers.
@@ -120,7 +120,7 @@ class Restore:
         return BreakCause.ADOPTED if self.source is None else BreakCause.RESTORED
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Cancel:
     """Cancel that piece of work. It is still answered, with CANCELLED or with its result."""
 
@@ -132,7 +132,7 @@ Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
 # --- Messages ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Announce:
     """Send an advert, if the peer is connected. A newer one replaces one that still waits."""
 
@@ -140,14 +140,14 @@ class Announce:
     advert: Advert
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Report:
     """Report to the local HAD. The last report is repeated when HAD connects."""
 
     replica: Replica
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ErrandDone:
     """Answers HAD's Prepare or Flush. `because`: why not, or what a human should know."""
 
@@ -156,12 +156,12 @@ class ErrandDone:
     because: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Waive:
     """Allow the next start without the state files: an operator has accepted that."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Answer:
     """Answers an operator's command."""
 
@@ -170,14 +170,14 @@ class Answer:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Persist:
     """Store this for the next run (Found), before any later work touches a file."""
 
     provenance: Provenance
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Note:
     """Store this for the next run (Found), with the time, so that the age keeps growing.
 
@@ -186,7 +186,7 @@ class Note:
 
     known: Version | None
     age_ms: Millis  # How long ago all of the leader's state was in what we hold.
-    others: Term = NO_TERM
+    highest_foreign: Term = NO_TERM
     lag: LagRecord | None = None  # On a clock that shows 0 now, …
     lag_of: TermEnd | None = None  # … about this version.
 
@@ -206,7 +206,7 @@ class Matter(Enum):
     OPERATOR = "operator"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Emit:
     """An event for log, history, metrics and traces. No decision depends on it."""
 

@@ -6,7 +6,7 @@ is compared only with earlier values of the same sender, to see how late an adve
 
 from enum import Enum
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
 from hadelect.core.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
@@ -14,7 +14,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Advert:
     """All that the others need to know of one daemon. A newer one replaces an older one whole.
 
@@ -27,7 +27,7 @@ class Advert:
     sure: bool = False  # It has looked at its files, and nothing newer than `line` is in them.
     age_ms: Millis = Millis(0)  # So long ago, `line` contained all of the leader's state.
     idle_ms: Millis = UNKNOWN_MS  # How long it has known of no leader; 0: there is one.
-    others: Term = NO_TERM  # The highest term that it heard others lead, now or once.
+    highest_foreign: Term = NO_TERM  # The highest term that it heard others lead, now or once.
     wrote: Term = NO_TERM  # The last term that it led, if `line` has all its writes.
     clean: bool = False  # It leads, and its files were unchanged `age_ms` ago.
     sent_at: Millis | None = None  # On the sender's clock; None if not sent.
@@ -52,7 +52,7 @@ class Advert:
 # event that its effect names, or by Failed.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Tick:
     """Time went by: it is `wake_at` or later."""
 
@@ -60,7 +60,7 @@ class Tick:
 # --- The local HAD ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LeaderUpdate:
     """HAD names the leader: on every change, and when it connects."""
 
@@ -73,12 +73,12 @@ class LeaderUpdate:
     leaving: bool = False  # It resigns: a Flush will follow when the scheduler has ended.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class HadGone:
     """The stream of the local HAD ended. As far as we know, this member no longer leads."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Prepare:
     """Prepare the live files for a scheduler of this term. ErrandDone answers."""
 
@@ -88,7 +88,7 @@ class Prepare:
     after: Term = NO_TERM  # The previous leadership, as far as HAD knows.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Flush:
     """The scheduler has ended; copy its last writes to the successor. ErrandDone answers."""
 
@@ -97,7 +97,7 @@ class Flush:
     successor: Name | None = None  # None: any reachable member.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Unwanted:
     """HAD no longer wants that Prepare or Flush; it is not answered."""
 
@@ -107,14 +107,14 @@ class Unwanted:
 # --- The other replication daemons ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerUp:
     """The stream to that peer is open in both directions."""
 
     name: Name
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class PeerDown:
     """There is no stream to that peer. Repeated when the reason changes."""
 
@@ -122,7 +122,7 @@ class PeerDown:
     because: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Heard:
     sender: Name
     advert: Advert
@@ -131,7 +131,7 @@ class Heard:
 # --- The files ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Changed:
     """The live files were written.
 
@@ -143,7 +143,7 @@ class Changed:
     settled: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Checked:
     """Every write to the live files before `at` has been reported by Changed.
 
@@ -154,14 +154,14 @@ class Checked:
     at: Millis  # On the clock of `step`.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class SharesFiles:
     """Our live files are also those of these members: STATE_FILE is on a disk that they share."""
 
     peers: tuple[Name, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Warned:
     """What an operator must look at. It replaces the earlier warnings about the same topic."""
 
@@ -169,7 +169,7 @@ class Warned:
     texts: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Saved:
     """A copy that a piece of work has saved before it replaced something."""
 
@@ -178,7 +178,7 @@ class Saved:
     alarms: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Scanned:
     """Answers Look: the live files against `held`, exactly."""
 
@@ -191,7 +191,7 @@ class Scanned:
     changed_ms: Millis = Millis(0)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class TermOpened:
     """Answers Mark: durable."""
 
@@ -199,7 +199,7 @@ class TermOpened:
     line: Lineage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Snapped:
     """Answers Snapshot: durable, and served from now on. None: nothing had changed."""
 
@@ -209,21 +209,21 @@ class Snapped:
     saved: tuple[Saved, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Fetching:
     """Every second while a Fetch runs: how much of the missing content is here."""
 
     percent: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Fetched:
     """Answers Fetch: it is here whole, verified and durable; the live files are untouched."""
 
     id: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Installed:
     """Answers Install: the live files are that version."""
 
@@ -231,7 +231,7 @@ class Installed:
     saved: tuple[Saved, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Restored:
     """Answers Restore: the live files have the wanted content, and it is a new version."""
 
@@ -253,7 +253,7 @@ class Failure(Enum):
     CANCELLED = "cancelled"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Failed:
     id: int
     failure: Failure
@@ -263,7 +263,7 @@ class Failed:
 # --- Operators ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Accept:
     """An operator's consent: for the next start here, to lose unreachable changes or to start
     without state; or, once, to replace files that there is no room to save.
@@ -276,7 +276,7 @@ class Accept:
     unsaved: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class AskRestore:
     """Make other content the newest version."""
 
@@ -285,7 +285,7 @@ class AskRestore:
     because: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Reloaded:
     """REPLICATION_INTERVAL, REPLICATION_MAX_LAG, REPLICATION_FLUSH_TIMEOUT or the members may have
     changed.
@@ -294,14 +294,14 @@ class Reloaded:
     """
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Found:
     """For `boot`: what the store had when it was opened (an interrupted install was ended)."""
 
     held: Lineage | None = None
     known: Version | None = None
     age_ms: Millis = UNKNOWN_MS  # As last noted (Note), and the time since then.
-    others: Term = NO_TERM  # As last noted.
+    highest_foreign: Term = NO_TERM  # As last noted.
     received: Lineage | None = None  # Whole on this disk, and not installed.
     store: int = 0  # The number of this store, as lines name it.
     lag: LagRecord | None = None  # As last noted, on a clock that shows 0 now, …

@@ -144,7 +144,7 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
     if found.lag is None:  # An earlier release has noted only the age.
         at = Millis(now - found.age_ms)
         matches = [Match(name, copied_until=at) for name in rules.members]
-        return LagRecord(Confirmation(at, found.others), matches=tuple(matches))
+        return LagRecord(Confirmation(at, found.highest_foreign), matches=tuple(matches))
     record, held = shifted(found.lag, now), found.held
     if found.lag_of is None or (held and is_on_the_way(found.lag_of, (*held.ends, held.end))):
         return record
@@ -210,7 +210,7 @@ def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
     """Its ages are corrected for its delay: we may have been frozen, or the link slow."""
     late_ms = extra_delay(peer, advert, state.now)
-    terms.on_mentioned(rules, state, max(advert.leads, advert.others))
+    terms.on_mentioned(rules, state, max(advert.leads, advert.highest_foreign))
     terms.adopt_end_of_leadership(rules, state, advert, late_ms)
     if advert.line is None:
         return
@@ -229,7 +229,7 @@ def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: M
     if advert.wrote and not led_after(state, advert):  # The last leader has all that it wrote.
         return Claim(peer.name, line, sent_at, sent_at, advert.wrote, leads=False)
     complete_at = sent_at if advert.sure else LONG_AGO
-    knows = max(advert.others, line.version.term)
+    knows = max(advert.highest_foreign, line.version.term)
     return Claim(peer.name, line, complete_at, current_at, knows, leads=False)
 
 
@@ -237,7 +237,12 @@ def led_after(state: State, advert: Advert) -> bool:
     """Whether a member led after that peer. Terms in which we started nothing do not count."""
     ours, update = state.terms, state.had.update
     unstarted = (update.term if update.leads and not update.started else 0, ours.without_start)
-    led = (ours.highest_foreign, ours.own_term_reported_by_peer, ours.highest_own, advert.others)
+    led = (
+        ours.highest_foreign,
+        ours.own_term_reported_by_peer,
+        ours.highest_own,
+        advert.highest_foreign,
+    )
     return any(term > advert.wrote and term not in unstarted for term in led)
 
 

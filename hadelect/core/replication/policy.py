@@ -90,7 +90,7 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
         known=newest([one.version if one else None for one in (held, received)] + [found.known]),
         provenance=record,
         lag=lag.at_boot(rules, found, now),
-        terms=Terms(highest_foreign=found.others),
+        terms=Terms(highest_foreign=found.highest_foreign),
         live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
         leadership=Leadership(lost_at=now),

@@ -6,7 +6,7 @@ is written in the background, because an older one only makes the lag longer.
 
 from enum import Enum
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.versions import BreakCause, TermEnd
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
@@ -27,7 +27,7 @@ class Phase(Enum):
     REPLACED = "replaced"  # They were seen missing. What is there now is not the state.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Provenance:
     """The proof that the live files may become a version.
 
@@ -42,7 +42,7 @@ class Provenance:
 # --- How old the held version is ---
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Confirmation:
     """The held version had all of the pool's state at `at`, if nobody led after `term`."""
 
@@ -50,7 +50,7 @@ class Confirmation:
     term: Term = NO_TERM
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Match:
     """How our copy compares with one member's, as raft's Match. This member has one, too."""
 
@@ -61,7 +61,7 @@ class Match:
     current_until: Millis = LONG_AGO  # … and when that one last had all of our line.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class LagRecord:
     confirmed: Confirmation = Confirmation()  # By the leader of that term, while it led.
     vouched: Confirmation = Confirmation()  # By a member that did not lead then.

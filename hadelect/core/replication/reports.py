@@ -56,7 +56,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         known=state.known,
         leads=state.had.update.term if state.writes else NO_TERM,
         sure=sure,
-        others=state.terms.highest_foreign,
+        highest_foreign=state.terms.highest_foreign,
         wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
     )

@@ -4,7 +4,7 @@ from enum import Enum
 from functools import cached_property
 from typing import Self
 
-from hadelect.core.frozen import Frozen, astuple, dataclass
+from hadelect.core.frozen import Frozen, astuple, frozen_struct
 from hadelect.core.replication.effects import Effect, Emit, Matter, Work
 from hadelect.core.replication.events import Advert, AskRestore, LeaderUpdate, Warned
 from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
@@ -14,7 +14,7 @@ from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 # --- Rules: the members, and the times ---
 
 
-@dataclass(frozen=True)
+@frozen_struct
 class ReplicationRules:
     """Durations are in milliseconds."""
 
@@ -79,7 +79,7 @@ class Role(Enum):
     FLUSHING = "flushing"  # HAD waits until another member has the last writes.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Peer:
     """Another replication daemon, as last heard."""
 
@@ -96,7 +96,7 @@ class Peer:
     because: str = ""  # … the first of them with this message.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Live:
     """Our knowledge of the live files."""
 
@@ -113,7 +113,7 @@ class Live:
     cut_before: Millis | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Preparing:
     """A running Prepare: the new leader waits for its state."""
 
@@ -127,7 +127,7 @@ class Preparing:
     snapped: bool = False  # The snapshot of the last scheduler's writes is done, or failed.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Flushing:
     """A running Flush: the leader waits until another member has its last writes."""
 
@@ -139,7 +139,7 @@ class Flushing:
     snapped: bool = False  # The last write is in `held`.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Had:
     """Our own HAD: what it said last, and what it waits for."""
 
@@ -154,7 +154,7 @@ class Had:
     flushed: bool = False  # The scheduler is dead, and its last write is in `held`.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Job:
     """The work on files: the piece that runs, and how the last ones went."""
 
@@ -171,7 +171,7 @@ class Job:
     saved_at: tuple[Millis, ...] = ()  # When the last few installations saved something.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Consent:
     """An operator's reasons for what he has accepted; or empty."""
 
@@ -180,7 +180,7 @@ class Consent:
     unsaved: str = ""  # The next replacement need not be saved if there is no room.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Terms:
     """Which leaderships there have been."""
 
@@ -194,7 +194,7 @@ class Terms:
     reported_at: Millis = LONG_AGO  # … since this instant.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Leadership:
     """Whether somebody may be writing. The lag stands still while nobody is."""
 
@@ -204,7 +204,7 @@ class Leadership:
     own_end: Millis = LONG_AGO  # When our last scheduler was gone, if this run saw that.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Claim:
     """What a peer's advert proves once we hold `line`. Times are on our clock."""
 
@@ -216,7 +216,7 @@ class Claim:
     leads: bool  # The peer led that term when it said so.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Sent:
     """What the peers, HAD and the disk were told last, and when they are told again."""
 
@@ -295,7 +295,7 @@ class State(Frozen):
         return next((peer for peer in self.peers if peer.name == name), None)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Decision:
     state: State
     effects: tuple[Effect, ...] = ()

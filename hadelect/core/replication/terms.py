@@ -59,7 +59,9 @@ def others_led_since(state: State) -> bool:
 def last_known_to(advert: Advert) -> Term:
     """The last leadership that a peer knows of."""
     versions = (advert.known, advert.line.version if advert.line else None)
-    return max(advert.leads, advert.others, advert.wrote, *(one.term for one in versions if one))
+    return max(
+        advert.leads, advert.highest_foreign, advert.wrote, *(one.term for one in versions if one)
+    )
 
 
 # --- Whether somebody leads ---

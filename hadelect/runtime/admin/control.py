@@ -14,7 +14,7 @@ from hadelect.config.errors import Refused, printable
 from hadelect.config.values import address
 from hadelect.core.effects import Answer
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.pool_config import force_refusal
 from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon
@@ -194,7 +194,7 @@ REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease
 HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class CommandDeps:
     """Dependencies of the operators' commands."""
 
@@ -215,7 +215,7 @@ class CommandDeps:
         return transport.dial(endpoint, self.book.host(name), options, self.tls)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Leases:
     file: Millis  # As it is used: a lease that is too long is shortened.
     pool: Millis

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from hadelect.config.model import Config
 from hadelect.core.events import ControlleeChanged, Event
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries import unfit_because
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import CommandKind, ControlleeState
@@ -26,7 +26,7 @@ RETURN_SECONDS = 120.0  # So long the first leader tries to get the scheduler ba
 RETRY_SECONDS = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class DrillDeps:
     driver: Driver
     config: Callable[[], Config]

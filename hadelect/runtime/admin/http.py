@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.runtime.net.ports import PortError
 from hadelect.supervisor.linux import SHORTAGE_ERRNOS
 
@@ -35,7 +35,7 @@ MOST_UNREAD = 100_000  # Bytes of a request that is refused.
 METHODS = "GET, HEAD, OPTIONS"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class WebView:
     """What the web page asks for besides the status."""
 
@@ -43,7 +43,7 @@ class WebView:
     timeline: Callable[[], dict[str, Any]]  # May take seconds: it asks other members.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class HttpView:
     """The functions that provide the content of the pages; each reads a snapshot."""
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from hadelect.core import vocabulary
 from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.queries import (
     UNKNOWN_LAG_SECONDS,
@@ -79,7 +79,7 @@ NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Facts:
     """What a member knows besides the state of its core."""
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import grpc.aio
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.log_events import Kind
 from hadelect.core.queries import reaches
 from hadelect.core.text import without_operator
@@ -41,7 +41,7 @@ ROUTINE = {Kind.RESIGNS, Kind.RESIGNS_TO, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.
 Entry = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class ReadHistory:
     """What was read of one member's history."""
 

@@ -22,7 +22,7 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import is_literal
 from hadelect.core.effects import SendDatagram
 from hadelect.core.events import DeathNotice, Received
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import DeathProof, Probe, ProbeReply
 from hadelect.core.vocabulary import Millis, Name, Rules, Term, public_name
 from hadelect.runtime.net.session import StreamListener
@@ -41,7 +41,7 @@ class PortError(Exception):
     """A port cannot be used; one line with the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Place:
     ip: str
     port: int

@@ -20,7 +20,7 @@ import grpc.aio
 
 from hadelect.config.model import TlsSpec
 from hadelect.config.values import is_literal
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.supervisor.linux import memory_file
 
 # --- The files of the certificate, and warnings for operators ---
@@ -34,7 +34,7 @@ class TlsError(Exception):
     """A certificate or key cannot be used: one line with the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class KeyPair:
     """The three files, as PEM, and the result of their check (`read_and_try`)."""
 

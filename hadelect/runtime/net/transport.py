@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from hadelect.config import values
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Name
 from hadelect.runtime.net.tls import Credentials, expecting
 from hadelect.runtime.net.wire import MAX_BYTES
@@ -41,7 +41,7 @@ class Unresolvable(Exception):
     """No address is known for this name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Endpoint:
     ip: str
     port: int

@@ -21,7 +21,7 @@ from google.protobuf.message import DecodeError
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.core import messages as core
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -54,7 +54,7 @@ PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # Of one envelope; enough for 64 names of 255 characters, four times.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Opened:
     """A well-formed envelope. Whether its sender may take part is checked elsewhere."""
 

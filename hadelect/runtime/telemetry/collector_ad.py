@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from hadelect import __version__
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime.driver import Observer
@@ -36,7 +36,7 @@ INDIRECT = ("/bin/sh", "-c", 'exec "$0" "$@"')
 Value = str | int | bool | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Identity:
     """What is the same in every ad of one run."""
 

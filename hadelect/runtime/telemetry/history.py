@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from hadelect.core.effects import Emit
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Role
 from hadelect.runtime.telemetry.log import RotatingFile, Writer, ends_a_line, old_name
 
@@ -93,7 +93,7 @@ class Busy(Exception):
     """Too many clients are reading the history now."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Excerpt:
     """Some lines, the oldest first, and the place to continue."""
 
@@ -147,7 +147,7 @@ def _is_text(value: object) -> bool:
     return isinstance(value, str) and not any("\ud800" <= letter <= "\udfff" for letter in value)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class _Place:
     inode: int = 0
     offset: int = 0

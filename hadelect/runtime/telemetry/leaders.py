@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from math import inf
 
-from hadelect.core.frozen import dataclass, replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Cause
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 
@@ -23,7 +23,7 @@ ROUNDING = 0.1  # Seconds: an old history gives a silence with one decimal.
 SHORTEST_RUN = 1.0  # Seconds: a scheduler that ends sooner has failed to start.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Answers:
     """What is known of the present."""
 
@@ -33,7 +33,7 @@ class Answers:
     last_seen: Mapping[str, float] = {}  # Of members that do not answer.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Span:
     """A leadership, or one run of a scheduler. `begin` is -inf if it began before all lines."""
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Any
 
-from hadelect.core.frozen import dataclass
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.log_events import Kind
 from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.runtime.clock import seconds_of
@@ -85,7 +85,7 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Milestone:
     at: float
     member: str
@@ -98,7 +98,7 @@ class Milestone:
     operator: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_struct
 class Source:
     """The member whose history was read, and its clock."""
 

@@ -109,7 +109,7 @@ class Daemon:
             disk.held,
             note.known,
             Millis(note.age_ms + since),
-            note.others,
+            note.highest_foreign,
             disk.received,
             disk.number,
             lag=note.lag and shifted(note.lag, -since),

@@ -947,7 +947,7 @@ def test_a_later_leadership_is_stored_at_once() -> None:
     pool.end()
     for number in (SECOND, THIRD):
         pool.daemons[A].feed(events.LeaderUpdate(None, number))
-        assert pool.disks[A].note.others == number
+        assert pool.disks[A].note.highest_foreign == number
 
 
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
@@ -956,7 +956,7 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
     pool.vote_embargoed.update((A, C))
     pool.wait(20_000)
     line, since = pool.disks[A].held, Millis(20_000)
-    advert = Advert(line, sure=True, age_ms=since, others=SECOND, wrote=FIRST)
+    advert = Advert(line, sure=True, age_ms=since, highest_foreign=SECOND, wrote=FIRST)
     pool.daemons[B].feed(events.Heard(A, advert))
     assert lag(pool, B) >= since
 

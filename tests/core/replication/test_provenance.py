@@ -258,7 +258,7 @@ def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
         pool.stop(name)
         disk = pool.disks[name]
         note = disk.note
-        disk.provenance, disk.note = None, Note(note.known, note.age_ms, note.others)
+        disk.provenance, disk.note = None, Note(note.known, note.age_ms, note.highest_foreign)
         pool.start(name)
         pool.tell(A, FIRST)
         pool.wait(1_000)
