@@ -35,6 +35,7 @@ from hadelect.core.events import (
     ReadinessChanged,
     Received,
     Reloaded,
+    ReplicaChanged,
     ReplicationLogged,
     Restart,
     Retry,
@@ -66,6 +67,7 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.text import asked, difference, happening, line, promise_in_words, unfenced, words
+from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,
@@ -90,6 +92,8 @@ EVENTS: list[tuple[Event, str]] = [
     (Received(A, Withdraw(T64)), "hears cm1:51450: withdraws from term 64"),
     (PeerRefused(A, "HAD_POOL differs"), "refuses cm1:51450: HAD_POOL differs"),
     (DeathNotice(proof_of(A, 64)), "death notice of cm1:51450, term 64"),
+    (ReplicaChanged(Replica(problem="no room")), "its copy of the state is None: no room"),
+    (ReplicationLogged("saved", warning=False), "its replication daemon says: saved"),
     (SupervisorReady("x"), "its supervisor is ready"),
     (OrphanStillRunning("pid 9"), "a process is left from the last run: pid 9"),
     (ControlleeChanged(T64, ControlleeState.RUNNING), "its scheduler of term 64 is running"),

@@ -5,7 +5,7 @@ What a content contains is known for certain here, by its descent: no member can
 
 from dataclasses import dataclass, field
 
-from hadelect.core import frozen
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import BreakCause, Version
 from hadelect.core.vocabulary import NO_TERM, Term
 
@@ -76,7 +76,7 @@ def digest_of(content: Content) -> str:
     return f"{content:08x}"
 
 
-@frozen.dataclass(frozen=True, slots=True)
+@frozen_struct
 class Legacy:
     """Of a leadership: what its tree left, and since when that writes no more."""
 
