@@ -55,7 +55,7 @@ from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
-from hadelect.runtime.net.wire import PROTOCOL, Wire
+from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire
 from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
 from hadelect.runtime.telemetry.history import Busy, HistoryReader
 
@@ -207,11 +207,16 @@ class CommandDeps:
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
 
-    async def channel(self, name: Name, seconds: float) -> grpc.aio.Channel:
-        """A new connection to a member. `seconds`: for finding its address. Raises Unresolvable."""
+    async def channel(
+        self, name: Name, seconds: float, longest: int = MAX_BYTES
+    ) -> grpc.aio.Channel:
+        """A new connection to a member. Raises Unresolvable.
+
+        `seconds`: for finding its address. `longest`: bytes of an answer.
+        """
         rules = self.driver.rules
         endpoint = self.book.endpoint(name) or await self.book.refresh(name, seconds)
-        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms)
+        options = transport.channel_options(rules.heartbeat_ms, rules.lease_ms, longest)
         return transport.dial(endpoint, self.book.host(name), options, self.tls)
 
 

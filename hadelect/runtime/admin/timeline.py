@@ -26,7 +26,7 @@ from hadelect.runtime.admin.control import CommandDeps
 from hadelect.runtime.admin.status import leads_or_follows
 from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.net.transport import Unresolvable, reason
-from hadelect.runtime.telemetry.history import Busy, Excerpt, HistoryReader, entry_of
+from hadelect.runtime.telemetry.history import LIMIT, Busy, Excerpt, HistoryReader, entry_of
 from hadelect.runtime.telemetry.leaders import Answers, Span, in_order, leaderships, reason_for
 from hadelect.runtime.telemetry.milestones import Source, event_of, milestone_of
 
@@ -196,7 +196,7 @@ class PoolHistory:
             return await self._archive.read(cursor, since), 0.0
         if not reaches(rules, deps.driver.state.peer(name), deps.driver.now):
             raise Unresolvable("it is not reached")
-        async with await deps.channel(name, ANSWER_SECONDS) as channel:
+        async with await deps.channel(name, ANSWER_SECONDS, longest=2 * LIMIT) as channel:
             sent = time.time()
             reply = await ControlStub(channel).History(HistoryRequest(cursor=cursor, since=since))
             took = time.time() - sent

@@ -206,7 +206,7 @@ def server_options() -> Options:
     ]
 
 
-def channel_options(heartbeat_ms: int, lease_ms: int) -> Options:
+def channel_options(heartbeat_ms: int, lease_ms: int, longest: int = MAX_BYTES) -> Options:
     return [
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.min_reconnect_backoff_ms", 2 * heartbeat_ms),
@@ -218,7 +218,7 @@ def channel_options(heartbeat_ms: int, lease_ms: int) -> Options:
         ("grpc.dns_min_time_between_resolutions_ms", 500),
         ("grpc.use_local_subchannel_pool", 1),  # A new channel is a new connection.
         ("grpc.enable_http_proxy", 0),
-        ("grpc.max_receive_message_length", MAX_BYTES),
+        ("grpc.max_receive_message_length", longest),
         (PROBES, 0),
     ]
 

@@ -1,6 +1,7 @@
 """The last day: who led, as the histories of real elections tell it."""
 
 import json
+import time
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,8 @@ import pytest
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
+from hadelect.core.vocabulary import Role
 from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime.admin.timeline import LONGEST_TEXT, MOST, ReadHistory, timeline_dict
@@ -166,6 +169,9 @@ async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
         leader = await led(pool)
         standby, to = (running for running in pool if running is not leader)
+        long_day = entry(time.time() - BEGIN, "x", Emit(Role.PASSIVE, 0, logged(Kind.DISK_WORKS)))
+        with (leader.config.state_dir / "history").open("a") as history:
+            history.write(f"{long_day}\n" * 600)  # More than a message between members may hold.
         async with unix(leader) as channel:
             request = HandoverRequest(to=to.name, reason="<b>kernel</b>", operator="ann")
             assert (await ControlStub(channel).Handover(request)).ok
