@@ -20,17 +20,17 @@ import os
 import signal
 import socket
 import sys
-import threading
 import traceback
 from collections.abc import Callable
 from typing import Any, NoReturn
 
 from hadelect import __version__
-from hadelect.config.errors import ConfigError, printable
+from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
 from hadelect.core.text import promise_in_words
 from hadelect.runtime import refused_start
+from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
@@ -39,13 +39,10 @@ from hadelect.supervisor import child_process
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import Notifier
 
-CONFIGURATION = 78  # EX_CONFIG
-BUG = 70  # EX_SOFTWARE
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
 STOP_SECONDS = 30.0  # Plus the time of scheduler and hooks; then a clean stop is given up.
 LAST_WORDS_SECONDS = 0.5  # For Resign, the clean record and Goodbye, without a supervisor.
 RESPITE_SECONDS = 0.05  # For a successor on this same machine, before this member shuts down.
-STDERR_SECONDS = 0.5  # For stderr to be read.
 ONE_SIGNAL_SECONDS = 1.0  # The process group and the supervisor may both send us the same signal.
 
 
@@ -81,11 +78,6 @@ def read_again(arguments: Arguments, running: Address) -> Config:
     return load_again(
         running, arguments.config, arguments.sets, port=arguments.port, member=arguments.member
     )
-
-
-def refuse(problems: Any, code: int = CONFIGURATION) -> NoReturn:
-    to_stderr("".join(f"hadelect: {printable(problem)}\n" for problem in problems))
-    end(code)
 
 
 def supervisor_fd() -> int:
@@ -217,11 +209,9 @@ class Process:
         end(BUG)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Handle an error that no task awaits. Only an exception in a callback is our bug."""
-        error = context.get("exception")
-        if isinstance(error, BlockingIOError) or error is None or "handle" not in context:
+        if (error := bug_in(context)) is None:
             if self._member is not None:
-                words = f"{context.get('message')}: {error!r}"
+                words = f"{context.get('message')}: {context.get('exception')!r}"
                 self._member.log.debug(words)
             return
         self._hang_up()
@@ -232,25 +222,6 @@ class Process:
     def _last_words(self, because: str) -> None:
         if self._member is not None:
             self._member.last_words(because)
-
-
-def end(code: int) -> NoReturn:
-    to_stderr("")
-    os._exit(code)
-
-
-def to_stderr(text: str) -> None:
-    """Write `text` and everything buffered before it. Give up if nobody reads stderr."""
-
-    def write() -> None:
-        with contextlib.suppress(OSError):
-            sys.stderr.write(text)
-            sys.stderr.flush()
-
-    thread = threading.Thread(target=write, name="stderr", daemon=True)
-    with contextlib.suppress(RuntimeError):  # Too many processes: end without it.
-        thread.start()
-        thread.join(STDERR_SECONDS)
 
 
 if __name__ == "__main__":

@@ -24,14 +24,13 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
 from hadelect.replication.disk import EmptyStateError, LockedError, StoreError
+from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
 from hadelect.supervisor.linux import Notifier
 
-CONFIGURATION = 78  # EX_CONFIG
 TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a scheduler runs.
 USAGE = 64  # EX_USAGE
-BUG = 70  # EX_SOFTWARE
 FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}
 NICE = 5
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
@@ -86,17 +85,6 @@ def tune_malloc() -> None:
             ctypes.CDLL(None).mallopt(name, value)
 
 
-def refuse(problems: Any, code: int = CONFIGURATION) -> NoReturn:
-    end(code, "".join(f"hadelect: {problem}\n" for problem in problems))
-
-
-def end(code: int, text: str = "") -> NoReturn:
-    with contextlib.suppress(OSError):
-        sys.stderr.write(text)
-        sys.stderr.flush()
-    os._exit(code)
-
-
 class Process:
     def __init__(self, prepared: Prepared, read: Callable[[], Config]) -> None:
         self._prepared = prepared
@@ -142,11 +130,9 @@ class Process:
         end(BUG, text)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Handle errors that no task awaits. One from a callback is a bug; gRPC's are not."""
-        error = context.get("exception")
-        if isinstance(error, BlockingIOError) or error is None or "handle" not in context:
+        if (error := bug_in(context)) is None:
             if self._daemon is not None:
-                text = f"{context.get('message')}: {error!r}"
+                text = f"{context.get('message')}: {context.get('exception')!r}"
                 self._daemon.log.debug(text)
             return
         self._log_crash(repr(error))

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from hadelect import daemon
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Role
+from hadelect.runtime import exits
 from hadelect.supervisor import child_process, packets
 from tests.certificates import certify
 from tests.processes import children, completed, name_of
@@ -293,5 +293,5 @@ async def test_a_clean_stop_among_too_many_processes(
         leader = await led(pool)
         monkeypatch.setattr(threading.Thread, "start", start)
         assert await leader.end() == 0
-        daemon.to_stderr("the last words")
+        exits.to_stderr("the last words")
         monkeypatch.undo()
