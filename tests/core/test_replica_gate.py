@@ -600,6 +600,13 @@ def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
     assert standing_of(RULES, member.state, member.now).known_term == 257
 
 
+def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
+    """That member is not "ready" any more, because it has heard of this leadership."""
+    member, _ = elected(copy_of(5, ready=False), said=copy_of(5, ready=False))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    assert of(ended(member, UNKNOWN, "no answer"), EndLeadership)
+
+
 def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
     member = standby(copy_of(5, lag_ms=4_000))
     member.wait(1_200)

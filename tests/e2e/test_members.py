@@ -119,7 +119,7 @@ def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     assert "its machine is sold" in rest[0].cli("history").stdout
     told = leader.cli("status").stdout
     assert f"{leader.name} is no member of this pool" in told
-    assert "survives no failures now" in told, "its own vote counts no more"
+    assert "the pool survives no failures" in told, "its own vote counts no more"
     written = {host: lines(host) for host in lab.hosts}
     time.sleep(2)
     for host, before in written.items():

@@ -307,7 +307,7 @@ REPLICATION = (
         "(copy.ready or (mine.problem and copy.version is not None))",
         "copy.ready",
         "a winner that cannot start leads for ever, beside members with whole copies",
-        test("simulator/test_replication.py::test_a_winner_whose_daemon_is_frozen_gives_way"),
+        test("core/test_replica_gate.py::test_a_winner_with_a_problem_gives_way_to_a_whole_copy"),
     ),
     Mutant(
         "a start is not checked again after its hook",
