@@ -78,13 +78,19 @@ def claim_in(name: str) -> Claim | None:
 
 
 def write_whole(place: Path, text: str) -> None:
-    """After a crash, the file is there with all of the text, or not at all."""
-    new = place.with_suffix(".new")
-    with new.open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    new.rename(place)
+    """After a crash, the file is there with all of the text, or not at all.
+
+    Two may write at once: `lock create`, and the daemon that sees the new lock.
+    """
+    new = place.with_suffix(f".{secrets.token_hex(8)}.new")
+    try:
+        with new.open("w") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        new.rename(place)
+    finally:
+        new.unlink(missing_ok=True)
 
 
 class LockDirectory:

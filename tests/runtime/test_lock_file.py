@@ -15,7 +15,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
 from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolSettings, Term
-from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort
+from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort, id_in
 
 A, B = Name("cm1:51450"), Name("[fe80::1%eth0]:51450")
 SAMPLES = Path(__file__).parents[1] / "formats"
@@ -201,3 +201,17 @@ async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> 
     port.send(Resign(DeathProof(Term(64), A, ""), None, "it stops"))
     await asyncio.to_thread(port.close, 30)
     assert files.carry_out(FindClaim()).holder is None
+
+
+def test_a_command_and_the_daemon_remember_a_new_lock_at_once(tmp_path, monkeypatch):
+    """The daemon sees the lock while `lock create` is writing its name down."""
+    command, daemon = (LockDirectory(tmp_path / "had.lock", tmp_path / "state") for _ in range(2))
+
+    def daemon_is_faster(_):
+        monkeypatch.undo()
+        daemon.remember(id_in(daemon.names()))
+
+    monkeypatch.setattr(os, "fsync", daemon_is_faster)
+    command.create("a new pool")
+    assert daemon.known() == id_in(daemon.names()) != ""
+    assert len(list((tmp_path / "state").iterdir())) == 1
