@@ -123,6 +123,12 @@ class Macros:
         expansion.expand(text, ())
         return tuple(dict.fromkeys(expansion.undefined))
 
+    def comment_in(self, text: str) -> Definition | None:
+        """The first definition that brings a comment into the text. Raises Refused."""
+        expansion = _Expansion(self)
+        expansion.expand(text, ())
+        return next((used for used in expansion.used if COMMENT.search(used.text)), None)
+
 
 @dataclasses.dataclass(slots=True)
 class _Expansion:
@@ -130,6 +136,7 @@ class _Expansion:
 
     macros: Macros
     undefined: list[str] = dataclasses.field(default_factory=list)
+    used: list[Definition] = dataclasses.field(default_factory=list)
     steps: int = 0
     length: int = 0
 
@@ -182,6 +189,7 @@ class _Expansion:
             raise Refused(f"$({name}) leads back to itself", "break the loop")
         found = self.macros.find(name)
         if found is not None:
+            self.used.append(found)
             return self.expand(found.text, (*trail, key))
         value = self.macros.default(key)
         if not value and default is not None:

@@ -478,13 +478,15 @@ class Settings:
     def _note(self, notes: list[str], name: str, text: str, remedy: str) -> None:
         raw, place = self._raw(name)
         try:
-            shown = self.macros.expand(raw)
+            shown, commented = self.macros.expand(raw), self.macros.comment_in(raw)
         except Refused:
-            shown = raw
+            shown, commented = raw, None
         shown = shown if len(shown) <= 200 else shown[:197] + "…"
         setting = f"{name} = {shown}"
         preset = self.macros.find("HAD_PRESET")
-        if place is PRESET and preset is not None:
+        if commented is not None:
+            place, setting = commented.place, f"{setting} (by {commented.name})"
+        elif place is PRESET and preset is not None:
             place, setting = preset.place, f"{setting} (by HAD_PRESET)"
         elif place is DEFAULT and self.language.files:
             place, setting = (

@@ -288,3 +288,20 @@ def test_no_value_crashes(loaded: Load, pairs: list[tuple[str, str]]) -> None:
 def test_a_short_lease_needs_nothing_else(loaded: Load, lease, heartbeat, margin) -> None:
     config = loaded(f"HAD_LEASE_DURATION={lease}")
     assert (config.heartbeat, config.margin) == pytest.approx((heartbeat, margin))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "CM1 = 127.0.0.1:5001 # ours\nHAD_LIST = $(CM1), 127.0.0.1:5002",
+        "CM1 = 127.0.0.1:5001 # ours\nHEADS = $(CM1)\nHAD_LIST = $(HEADS)",
+        "CM1 = 3 # seconds\nHAD_LIST = 127.0.0.1:5001\nHAD_LEASE_DURATION = $(CM1)",
+    ],
+)
+def test_a_comment_is_reported_at_the_line_that_has_it(tmp_path, lines):
+    file = tmp_path / "hadelect.conf"
+    file.write_text(f"{lines}\nHAD_MEMBER = 127.0.0.1:5001\nNEGOTIATOR = /bin/sleep\n")
+    with pytest.raises(ConfigError) as refused:
+        load(file, [], {})
+    assert refused.value.problems[0].startswith(f"{file}:1: ")
+    assert "(by CM1)" in refused.value.problems[0]
