@@ -69,8 +69,6 @@ FIRST_RELEASE = "0.1.0"  # It cannot take an agreed list.
 
 Replies = dict[str, StatusReply]  # By the member that answered.
 
-SAME = "the same"  # A value of `file` in JSON.
-
 
 @click.group()
 def member() -> None:
@@ -89,12 +87,17 @@ def list_members(source: ConfigSource, form: str) -> None:
     Exit code: 0 all files say the same, 1 one differs or was not seen, 3 no member here to ask.
     """
     status, replies = asyncio.run(_list(pool_of(source)))
-    rows = [_row(each, status, replies) for each in status.members]
+    differences = {
+        name: file_difference(reply.agreed.file, status.agreed.now)
+        for name, reply in replies.items()
+    }
+    rows = [_row(each, differences.get(each.member)) for each in status.members]
     if form == "json":
         click.echo(json.dumps(_list_dict(status.agreed, rows), indent=2))
     else:
         _print_list(status.agreed, rows)
-    sys.exit(Exit.OK if all(row["file"] == SAME for row in rows) else Exit.DEGRADED)
+    all_agree = all(differences.get(each.member) == "" for each in status.members)
+    sys.exit(Exit.OK if all_agree else Exit.DEGRADED)
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
@@ -139,16 +142,14 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
     return {reply.answered_by: reply for reply in replies if reply.HasField("agreed")}
 
 
-def _row(each: MemberStatus, status: StatusReply, replies: Replies) -> dict[str, Any]:
-    file = "not seen"
-    if reply := replies.get(each.member):
-        file = file_difference(reply.agreed.file, status.agreed.now) or SAME
+def _row(each: MemberStatus, difference: str | None) -> dict[str, Any]:
+    """`difference`: of its file from the agreed list; None = that member does not answer."""
     return {
         "member": each.member,
         "priority": each.priority if each.HasField("priority") else None,
         "votes": each.reachable and not each.mute,
         "reachable": each.reachable,
-        "file": file,
+        "file": "not seen" if difference is None else difference or "the same",
     }
 
 

@@ -86,7 +86,7 @@ from hadelect.core.replica_gate import UNKNOWN_YET
 from hadelect.core.roles import change_role, to_passive, wait_again
 from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Promise, State
 from hadelect.core.text import Topic, happening, reason
-from hadelect.core.text import because as said
+from hadelect.core.text import because as in_words
 from hadelect.core.vocabulary import (
     CALL_MS,
     LOCK,
@@ -312,7 +312,7 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     if news:
         words = happening(refused)
         if view in blocking_misfits(rules, state):
-            words += f"; {said(reason(Topic.MISFIT, peer=refused.sender))}"
+            words += f"; {in_words(reason(Topic.MISFIT, peer=refused.sender))}"
         state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=words)
     leader.on_misfit_leader(rules, state, refused)
     if hello and state.leading is None:

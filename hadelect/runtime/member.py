@@ -151,8 +151,7 @@ class Member:
         )
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         config = prepared.config
-        file_differs = prepared.membership.warning  # `_file_differs` says it as long as it is true.
-        self._file_warnings = tuple(text for text in config.warnings if text != file_differs)
+        self._file_warnings = config.warnings
         self._facts = Facts(rules, __version__, config.digest, file_of(config))
         self.watchers = Watchers(rules, self.status)
         self._drill = self._new_drill()

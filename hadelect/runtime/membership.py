@@ -37,7 +37,6 @@ TO_TAKE_THE_LIST = (  # How to use the file's list instead of the one in force.
 class Membership:
     voters: Voters
     addresses: tuple[Address, ...]  # Of every voter except this member.
-    warning: str  # Not empty = the configuration proposes another list.
 
 
 def proposed(config: Config) -> Voters:
@@ -97,8 +96,7 @@ def in_force(config: Config, store: Store) -> Membership:
     known = {address.name: address for address in config.voters}
     others = (name for name in names if name != config.me.name)
     addresses = tuple(known.get(name) or _address(name) for name in others)
-    warning = "" if is_agreed else unlike(proposed(config), voters)
-    return Membership(voters, addresses, warning)
+    return Membership(voters, addresses)
 
 
 def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:

@@ -64,11 +64,13 @@ async def keep_asking(
             await asyncio.sleep(LEADER_SECONDS)
             continue
         because, gap = "", READY_SECONDS
-        if not leads and _is_asked(config()):
+        if not leader and config().ready is None and _runs_negotiator(config()):
+            because, gap = UNKNOWN, UNKNOWN_SECONDS  # There is no collector to compare with yet.
+        elif not leads and _is_asked(config()):
             because = await _ask(config(), leader)
             gap = UNREADY_SECONDS if because else READY_SECONDS
         tell(because)
-        await asyncio.sleep(UNKNOWN_SECONDS if because == UNKNOWN else gap)
+        await asyncio.sleep(gap)
 
 
 async def _leave_empty_collector(config: Config, tell: Tell, hand_over: HandOver) -> None:
@@ -113,7 +115,7 @@ def why_not(config: Config, leader: str) -> str:
     """Runs in a thread. `leader`: its entry in HAD_LIST, or ""."""
     if config.ready is not None:
         return _answer_of(config.ready, config, leader)
-    return collectors.lacks_ads(config.me, config.members) if leader else UNKNOWN
+    return collectors.lacks_ads(config.me, config.members)
 
 
 def _answer_of(command: ErrandSpec, config: Config, leader: str) -> str:

@@ -103,8 +103,8 @@ def prepare(config: Config) -> Prepared:
         opened.pop_all()
     voters = members.voters
     rules = rules_of(config, voters.members, voters.witnesses)
-    found_here = (*store.warnings, *(tls.warnings if tls else ()), members.warning)
-    config = replace(config, warnings=(*config.warnings, *filter(None, found_here)))
+    found_here = (*store.warnings, *(tls.warnings if tls else ()))
+    config = replace(config, warnings=(*config.warnings, *found_here))
     return Prepared(
         config, rules, members, store, tls, place, udp, log, past, Proofs(config.state_dir)
     )

@@ -71,32 +71,30 @@ class LockWaiter:
         self._left = LIMIT_MS // GAP_MS
 
     def check(self) -> None:
-        because = "" if self._fd == NONE else try_lock(self._fd)
-        if not because:
-            gone = "" if self._fd == NONE else precheck(precheck_path(self._path))
-            self._on_failed(gone, lacks_state=True) if gone else self._on_locked()
-        elif because == _BUSY and self._left:
+        if self._fd == NONE:
+            self._on_locked()
+            return
+        try:
+            fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError as error:
+            self._not_locked(error.errno or 0)
+            return
+        gone = precheck(precheck_path(self._path))
+        self._on_failed(gone, lacks_state=True) if gone else self._on_locked()
+
+    def _not_locked(self, error: int) -> None:
+        if error not in (errno.EWOULDBLOCK, errno.EINTR):
+            remedy = "HAD_STATE_DIR must be on a local disk"
+            self._on_failed(f"state.lock: {os.strerror(error)}; {remedy}")
+        elif self._left:
             self._left -= 1
             self._loop.after(GAP_MS, self.check)
         else:
-            self._on_failed(because)
-
-
-_BUSY = (
-    f"state.lock is held for {LIMIT_MS / 1000:g} s and more by whoever installs a version of the"
-    " state: look at the log of `hadelect replication`, and restart it if it hangs"
-)
-
-
-def try_lock(fd: int) -> str:
-    """Take the lock. Returns "", or why we do not have it."""
-    try:
-        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except OSError as error:
-        if error.errno in (errno.EWOULDBLOCK, errno.EINTR):
-            return _BUSY
-        return f"state.lock: {os.strerror(error.errno or 0)}; HAD_STATE_DIR must be on a local disk"
-    return ""
+            self._on_failed(
+                f"state.lock is held for {LIMIT_MS / 1000:g} s and more by whoever installs a"
+                " version of the state: look at the log of `hadelect replication`, and restart it"
+                " if it hangs"
+            )
 
 
 # --- state.expected: the files that must be there at a start ---

@@ -80,7 +80,6 @@ NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
 def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, because):
     condor(**known)
     assert why_not(NEGOTIATOR, LEADER) == because
-    assert why_not(NEGOTIATOR, "") == UNKNOWN
 
 
 def test_without_condor_status_nothing_is_asked(monkeypatch):
@@ -113,6 +112,8 @@ def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
     leader = SimpleNamespace(leading=object(), leader="cm1:51450")
     assert asyncio.run(told(asks("exit 1"), leader, 2)) == [UNKNOWN, ""]
     assert asyncio.run(told(member(), standby, 1)) == [""]
+    nobody_leads = SimpleNamespace(leading=None, leader=None)
+    assert asyncio.run(told(NEGOTIATOR, nobody_leads, 2)) == [UNKNOWN, UNKNOWN]
 
 
 def test_a_command_that_cannot_be_run_is_named(monkeypatch):

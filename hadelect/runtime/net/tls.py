@@ -180,7 +180,6 @@ KEYS = (
     "for members and authority use ECDSA keys on curve P-256 or P-384, or RSA keys (not Ed25519,"
     " P-521 or RSA-PSS)"
 )
-NO_PORT = "it cannot open a port with this key"
 
 
 def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
@@ -198,30 +197,36 @@ def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
 # --- gRPC: does the certificate work? -------------------------------------------------------------
 
 
+@frozen_struct
+class _Failure:
+    why: str
+    has_port: bool = True  # Without one, even the only member of a pool cannot run.
+
+
 def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
     """Return a warning; "" = the certificate works. Raises TlsError."""
     try:
-        why = _call_fails(Credentials(pair), host)
-        if why and _call_fails(None, host):  # It fails without TLS too.
-            raise TimeoutError(why)
+        failure = _call_fails(Credentials(pair), host)
+        if failure and _call_fails(None, host):  # It fails without TLS too.
+            raise TimeoutError(failure.why)
     except TimeoutError as error:
         return (
             "HAD_TLS_CERT: it could not be tried with gRPC, through which members talk"
             f" ({error}): is this machine very busy? hadelect check config tries it again"
         )
-    if not why:
+    if not failure:
         return ""
     refusal = (
         "HAD_TLS_CERT: members could not talk with it: gRPC refuses it, though OpenSSL accepts it"
-        f" ({why}); {KEYS}"
+        f" ({failure.why}); {KEYS}"
     )
-    if alone and why != NO_PORT:
+    if alone and failure.has_port:
         return f"{refusal}; this member runs, because it is the only one"
     raise TlsError(refusal)
 
 
-def _call_fails(tls: Credentials | None, host: str) -> str:
-    """Call this process itself. Returns why that fails; "" = it works. Raises TimeoutError."""
+def _call_fails(tls: Credentials | None, host: str) -> _Failure | None:
+    """Call this process itself; None = it works. Raises TimeoutError."""
     address = f"unix-abstract:hadelect-{os.getpid()}-{secrets.token_hex(8)}"
     with ThreadPoolExecutor(1) as unused:  # No method is served: "unimplemented" is success.
         server = grpc.server(unused)
@@ -231,10 +236,11 @@ def _call_fails(tls: Credentials | None, host: str) -> str:
             else:
                 server.add_secure_port(address, tls.server)
         except RuntimeError:
-            return NO_PORT
+            return _Failure("it cannot open a port with this key", has_port=False)
         try:
             server.start()
-            return _call(address, tls, host)
+            why = _call(address, tls, host)
+            return _Failure(why) if why else None
         except RuntimeError as error:  # There are too many threads.
             raise TimeoutError(str(error)) from None
         finally:

@@ -311,8 +311,8 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
             )
             envelope.alive_ack.CopyFrom(ack)
         case core.Leader(term, lease, secret_hash):
-            said_leader = pb.Leader(term=term, lease_ms=lease, secret_hash=secret_hash)
-            envelope.leader.CopyFrom(said_leader)
+            leader = pb.Leader(term=term, lease_ms=lease, secret_hash=secret_hash)
+            envelope.leader.CopyFrom(leader)
         case core.PreVote():
             envelope.pre_vote.CopyFrom(put_pre_vote(message))
         case core.PreVoteReply():
@@ -336,8 +336,8 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
         case core.HoldsConfig(held):
             envelope.holds_config.CopyFrom(put_config_id(held))
         case core.ProposesLease(lease, because):
-            said_lease = pb.ProposesLease(lease_ms=lease, because=put_words(because))
-            envelope.proposes_lease.CopyFrom(said_lease)
+            proposal = pb.ProposesLease(lease_ms=lease, because=put_words(because))
+            envelope.proposes_lease.CopyFrom(proposal)
         case core.AskHandover() | core.Goodbye() | core.Probe() | core.ProbeReply():
             put_short(envelope, message)
         case _:

@@ -1,0 +1,70 @@
+"""The code never reads its own sentences: a better wording must not change what it does."""
+
+import ast
+import importlib
+import re
+
+from tests.processes import ROOT
+
+# What other programs write, by the file that reads it.
+FOREIGN = {
+    "build.py": {"tag: v"},  # git
+    "cli/check_pool.py": {"Not defined", r"^Not defined: (\w+)$"},  # condor_config_val
+    "cli/targets.py": {"too long"},  # Python
+    "runtime/admin/control.py": {"failed to connect"},  # gRPC
+    "runtime/admin/health.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
+    "runtime/net/transport.py": {  # gRPC
+        *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
+    },
+}
+READS = {
+    *("startswith", "endswith", "removeprefix", "removesuffix", "partition", "rpartition"),
+    *("split", "index", "find", "count", "compile", "match", "fullmatch", "search", "findall"),
+}
+WORDS = re.compile(r"[A-Za-z]{2}[:,]? [a-z]")
+
+
+def compared(node):
+    match node:
+        case ast.Compare(left, _, others):
+            return [left, *others]
+        case ast.Call(ast.Attribute(attr=method), arguments) if method in READS:
+            return arguments[:1]
+        case ast.MatchValue(value):
+            return [value]
+    return []
+
+
+def texts(node, names):
+    """The texts that an expression stands for, also by the name of a constant."""
+    match node:
+        case ast.Tuple(parts) | ast.Set(parts) | ast.List(parts) | ast.JoinedStr(parts):
+            return [text for part in parts for text in texts(part, names)]
+        case ast.Constant(value):
+            found = value
+        case ast.Name(name):
+            found = names.get(name)
+        case ast.Attribute(ast.Name(owner), name):
+            found = getattr(names.get(owner), name, None)
+        case _:
+            found = None
+    return [found] if isinstance(found, str) else []
+
+
+def sentences_read(source, names):
+    operands = [operand for node in ast.walk(ast.parse(source)) for operand in compared(node)]
+    return {text for operand in operands for text in texts(operand, names) if WORDS.search(text)}
+
+
+def test_only_the_sentences_of_other_programs_are_read():
+    found = {}
+    for path in (ROOT / "hadelect").rglob("*.py"):
+        module = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
+        names = {} if path.stem == "__main__" else vars(importlib.import_module(module))
+        if read := sentences_read(path.read_text(), names):
+            found[str(path.relative_to(ROOT / "hadelect"))] = read
+    assert found == FOREIGN
+
+
+def test_a_sentence_is_found_behind_a_constant():
+    assert sentences_read("if why == BUSY: pass", {"BUSY": "it is busy"}) == {"it is busy"}
