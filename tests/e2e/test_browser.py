@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.host import Host
+from tests.e2e.administrator import typed
+from tests.e2e.host import Host, Part
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import Replicas
 
 PICTURES = os.environ.get("HADELECT_PICTURES")
@@ -91,3 +93,27 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
         page.wait_for_url(f"http://{first.address}:9460/")
         has("h1", "leads")
         picture("other")
+
+
+def test_the_page_has_the_colour_of_status(build: Callable[[Pool], Lab], tmp_path: Path) -> None:
+    """Amber with a drained member, red without a scheduler, and green when all is mended."""
+    veto = tmp_path / "veto"
+    hook = ("HAD_PRE_START", f"/usr/bin/test ! -e {veto}")
+    lab = build(Pool("majority", more=(hook, ("HAD_UNFIT_COOLDOWN", 1))))
+    lab.start()
+    leader = lab.calm()
+    standby = lab.peers(leader)[0]
+    with browser(standby, tmp_path) as page:
+        page.goto(f"http://{standby.address}:9460/")
+        page.locator("[data-state=good]").wait_for()
+        typed(standby, "drain", standby.name, "--reason", "a disk")
+        page.locator("[data-state=warn]").wait_for()
+        assert standby.cli("status").returncode == 1
+        typed(standby, "undrain", standby.name)
+        page.locator("[data-state=good]").wait_for()
+        veto.touch()
+        leader.kill(Part.CONTROLLEE)
+        page.locator("[data-state=bad]").wait_for()
+        assert not lab.controllees()
+        veto.unlink()
+        page.locator("[data-state=good]", has_text="NEGOTIATOR runs").wait_for()

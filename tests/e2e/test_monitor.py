@@ -1,11 +1,13 @@
 """`hadelect monitor` beside real members: what cron would mail after a bad night."""
 
 import json
+import time
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.e2e.administrator import typed
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool, until
 
 Build = Callable[[Pool], Lab]
 
@@ -91,3 +93,38 @@ def test_two_schedulers_of_a_split_network(build: Build, tmp_path: Path) -> None
     past = two.cli("monitor", "--since", "1h", "--format", "json")
     assert past.returncode == 2
     assert "two_schedulers" in {one["what"] for one in json.loads(past.stdout)["failures"]}
+
+
+def long_past(host: Host, lines: int, seconds_apart: int) -> None:
+    """A history of reloads that ends now."""
+    directory, now = host.home / "state", time.time()
+    directory.mkdir(exist_ok=True)
+    line = {"member": host.name, "term": 64, "role": "PASSIVE", "was": None, "cause": None}
+    line |= {"because": "reload: HAD_LEASE_DURATION: 3 -> 10, applied (SIGHUP)", "operator": None}
+    with (directory / "history").open("w") as file:
+        for left in range(lines, 0, -1):
+            at = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(now - left * seconds_apart))
+            file.write(json.dumps({"time": at, **line}, separators=(",", ":")) + "\n")
+
+
+def test_the_last_day_of_very_long_histories(build: Build, tmp_path: Path) -> None:
+    """Each has ten times the default size. A day of it is more than one message of the election."""
+    lab = build(Pool("majority", more=(*mailing(tmp_path), ("MAX_HAD_HISTORY", 0))))
+    for host in lab.hosts:
+        long_past(host, lines=230_000, seconds_apart=100)
+        assert (host.home / "state/history").stat().st_size > 40 << 20
+    lab.start()
+    leader = lab.calm()
+    standby = lab.peers(leader)[0]
+
+    def page_has_all() -> bool:
+        timeline = json.loads(standby.get("/timeline.json")[1])
+        return bool(timeline["leaders"]) and not timeline["missing"]
+
+    until(page_has_all, STARTS, lambda: standby.get("/timeline.json")[1])
+    lines = typed(standby, "history", "--pool", "--since", "24h").splitlines()
+    for host in lab.hosts:
+        assert 850 < sum(host.name in line and "reload" in line for line in lines) <= 864
+    assert leader.name in typed(standby, "history", "--moves", "--since", "24h")
+    until(lambda: not standby.cli("monitor", "--since", "1m").returncode, STARTS, standby.tail)
+    assert lab.settled() is leader

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -244,3 +245,59 @@ def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Repli
     pool.lab.start()
     pool.lab.settled()
     pool.have_scripts(20)
+
+
+@proves("state_split", mode="none")
+@pytest.mark.parametrize("trouble", ["is not executable", "has no interpreter"])
+def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: str) -> None:
+    """It was cut off, and the others went on. Its files must not replace what they wrote."""
+    pool = keyed("none")
+    lab, (first, second, third) = pool.lab, pool.lab.hosts
+    program, works = first.home / "program", f'#!/bin/sh\nexec {sys.executable} "$@"\n'
+    program.write_text(works)
+    program.chmod(0o755)
+    first.configure({**lab.settings(first), **pool.settings(first), "NEGOTIATOR": program})
+    pool.start_all()
+    pool.current()
+    lab.led_by(second)
+    pool.current()
+    pool.submit(second, 5)
+    if trouble == "is not executable":
+        program.chmod(0o644)
+    else:
+        program.write_text("#!/nonexistent\n")
+    lab.net.cut(first.number)
+    until(lambda: "is tried again here" in first.log.read_text(), STARTS, first.tail)
+    typed(second, "handover", "--to", third.name, "--reason", "a higher term")
+    typed(third, "handover", "--to", second.name, "--reason", "a higher term")
+    write_scripts(pool.state(second), 12)
+    pool.have_scripts(12, second, third)
+    lab.net.mend(first.number)
+    until(lambda: "has not run" in first.log.read_text(), STARTS, first.tail)
+    program.write_text(works)
+    program.chmod(0o755)
+    pool.current()
+    pool.have_scripts(12)
+
+
+@proves("state_cold_start")
+def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tmp_path) -> None:
+    """The replication daemons remember a leadership without a start; no HAD does."""
+    veto = tmp_path / "veto"
+    pool = keyed(mode, HAD_PRE_START=f"/usr/bin/test ! -e {veto}", HAD_UNFIT_COOLDOWN=1)
+    pool.start_all()
+    leader = pool.current()
+    pool.submit(leader, 5)
+    veto.touch()
+    leader.kill(Part.CONTROLLEE)
+    others = pool.lab.peers(leader)
+    until(
+        lambda: all("LEADER (was" in host.log.read_text() for host in others), STARTS, leader.tail
+    )
+    pool.stop_hads()
+    veto.unlink()
+    for host in pool.lab.hosts:
+        (host.home / "state/election.record").unlink()
+    pool.lab.start()
+    write_scripts(pool.state(pool.current()), 8)
+    pool.have_scripts(8)
