@@ -184,8 +184,8 @@ REPLICATION = (
     Mutant(
         "nobody looks whether the state is there in the moment of a start",
         "supervisor/state_lock.py",
-        "            self._on_failed(gone, lacks_state=True) if gone else self._on_locked()\n",
-        "            self._on_locked()\n",
+        "        self._on_failed(gone, lacks_state=True) if gone else self._on_locked()\n",
+        "        self._on_locked()\n",
         "files that were just deleted are started on, and that becomes the state everywhere",
         test("supervisor/test_state_lock.py::test_the_state_is_gone_in_the_moment_of_the_start"),
     ),

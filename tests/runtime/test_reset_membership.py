@@ -6,7 +6,8 @@ import socket
 
 import pytest
 
-from hadelect.core.vocabulary import Name
+from hadelect.core.effects import Record
+from hadelect.core.vocabulary import Name, Term
 from hadelect.runtime.memory import decode
 from hadelect.runtime.store import FILE, Store, Voters
 from hadelect.supervisor import double_slot_file
@@ -61,6 +62,19 @@ async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
     had.process.terminate()
     assert had.ends() == 0
     assert in_force(had) == (f"127.0.0.1:{had.port}",)
+
+
+async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
+    """The member has voted, and the pool has agreed on no list yet."""
+    me = f"127.0.0.1:{had.port}"
+    store = Store(had.home / "state", Voters((Name(me), Name("127.0.0.1:1"))))
+    store.persist(Record(term=Term(64), vote=Name(me), led=Term(64)), lambda *_: None)
+    store.close(60)
+    other = other_list(had)
+    had.start()
+    await until(lambda: had.says(f"the configuration proposes {me} {other}; to take it"))
+    had.process.terminate()
+    assert had.ends() == 0
 
 
 def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:

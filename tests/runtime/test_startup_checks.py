@@ -136,7 +136,7 @@ def led_once(prepared: Prepared) -> Prepared:
 
 
 def test_the_list_in_force_outlives_the_configuration(tmp_path: Path) -> None:
-    """Another HAD_LIST in the file: the durable one stays, with a warning; a reset takes it."""
+    """Another HAD_LIST in the file: the durable one stays; a reset takes it."""
     old = addresses(3)
     put_away(led_once(prepare(config_of(old[0], old, tmp_path))))
     proposal = (old[0], *addresses(1))
@@ -144,14 +144,12 @@ def test_the_list_in_force_outlives_the_configuration(tmp_path: Path) -> None:
     kept = prepare(config)
     assert kept.rules.identity.members == tuple(a.name for a in old)
     assert {a.name for a in kept.membership.addresses} == {a.name for a in old[1:]}
-    assert "--reset-membership" in kept.config.warnings[-1]
     put_away(kept)
     old_list, new_list, _ = reset(config)
     assert old_list.members == tuple(a.name for a in old)
     taken_over = prepare(config)
     assert new_list == taken_over.membership.voters
     assert taken_over.rules.identity.members == tuple(a.name for a in proposal)
-    assert not taken_over.config.warnings
     put_away(taken_over)
 
 
