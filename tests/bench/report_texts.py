@@ -13,12 +13,14 @@ trial. Mode `none` does that by design while the network is split. *never*: no n
 
 # Why a goal is missed, by the name of its row. Shown only if it is.
 STAGES = "A vote on disk comes first ([stages](architecture.md#one-failover))."
+DRIFT = "The allowance for clock drift takes 20 of those 25 ms, and a vote on disk follows."
 IDLE_CPU = "It also runs the election and two supervising processes, as 0.2.0 did."
 IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run."
 REASONS = {
     "daemon killed, against the floor": STAGES,
     "handover, against the floor": STAGES,
-    "hadelect none, fastest: link cut": "The allowance for clock drift is 20 of those 25 ms.",
+    "hadelect none, fastest: link cut": DRIFT,
+    "hadelect majority, fastest: link cut": DRIFT,
     "idle leader's CPU, none, against bare gRPC": IDLE_CPU,
     "idle leader's CPU, majority, against bare gRPC": IDLE_CPU,
     "idle leader's memory, none, against bare gRPC": IDLE_MEMORY,
