@@ -168,7 +168,8 @@ async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
                     lambda: leader.daemon.local.update == LeaderUpdate(None)
                 )  # The first is gone.
                 await second.leads(71)
-                await until(lambda: leader.daemon.local.update.term == 71)
+                # Else a slow snapshot of term 7 could take the file.
+                await until(lambda: leader.state.leads == 71 and not leader.state.working)
                 (leader.root / "job").write_bytes(b"x")
                 await until(lambda: content(backup) == content(leader) != {})
                 await second.hears(lambda word: word.replica.version.term == 71)
