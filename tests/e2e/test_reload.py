@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -11,10 +12,12 @@ from typing import Any
 import pytest
 
 from tests.certificates import certify
+from tests.e2e import replicas
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
-from tests.e2e.host import Host, Part
+from tests.e2e.host import PORT, Host, Part
 from tests.e2e.lab import Lab, Pool, until
+from tests.processes import ROOT
 
 Build = Callable[[Pool], Lab]
 STORM = 100
@@ -262,4 +265,31 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
     assert lab.one() is leader
     assert facts(lab, leader) == before
     until(lambda: "expired" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    lab.never_two()
+
+
+@proves("certificates_renewed")
+@pytest.mark.parametrize("port", [PORT, replicas.PORT], ids=["had", "replication"])
+def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_path, port):
+    """None fails, and both daemons stay the same processes."""
+    pool = replicated("majority")
+    lab = pool.lab
+    for host in lab.hosts:
+        tls = certify(tmp_path, f"IP:{host.address}")
+        files = {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
+        rewrite(lab, host, **pool.settings(host), **files)
+    leader = pool.running()
+    before = facts(lab, leader)
+
+    client = certify(tmp_path, "DNS:client.example")
+    crowd = [sys.executable, "-m", "tests.e2e.crowd", f"{leader.address}:{port}", "3000"]
+    command = [*leader.inside(), *crowd, client.cert, client.key, client.ca]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as callers:
+        while callers.poll() is None:
+            certify(tmp_path, f"IP:{leader.address}")
+            assert reload(leader)[0] == 0
+        assert (callers.returncode, callers.stdout.read()) == (0, "")
+
+    assert leader.replication.poll() is None
+    assert facts(lab, leader) == before
     lab.never_two()

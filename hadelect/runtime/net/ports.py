@@ -79,7 +79,7 @@ def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> 
         if tls is None:
             server.add_insecure_port(place.text)
         else:
-            server.add_secure_port(place.text, tls.server)
+            server.add_secure_port(place.text, tls.for_port())
     except RuntimeError:
         raise _in_use(place, "TCP", "address already in use") from None
 

@@ -84,6 +84,8 @@ def expiry_warning(expires_at: float, now: float) -> str:
 
 # --- gRPC connections with this certificate ---
 
+SWAP_SECONDS = 0.02  # The first new connection after a renewal waits so long.
+
 
 class Credentials:
     """Mutual TLS: both sides show a certificate of the same authority.
@@ -93,8 +95,29 @@ class Credentials:
 
     def __init__(self, pair: KeyPair) -> None:
         self.renew(pair)
-        self.server = grpc.dynamic_ssl_server_credentials(
-            self._server_pair(), self._server_pair, require_client_authentication=True
+
+    def for_port(self) -> grpc.ServerCredentials:
+        """Credentials for one listening port.
+
+        When gRPC gets a new configuration it frees the old one, even if another thread is about to
+        begin a handshake with it: that handshake fails, or the process aborts (grpcio 1.86). So it
+        gets one only after a renewal, and only when those threads have had time to begin.
+        """
+        in_use = self._pair
+
+        def renewed() -> grpc.ServerCertificateConfiguration | None:
+            """GRPC calls this before each handshake, and lets no other one begin meanwhile."""
+            nonlocal in_use
+            if self._pair == in_use:
+                return None
+            time.sleep(SWAP_SECONDS)
+            in_use = self._pair
+            return _configuration(in_use)
+
+        return grpc.dynamic_ssl_server_credentials(
+            _configuration(in_use),
+            renewed,  # type: ignore[arg-type]  # The stubs lack None, which means "no change".
+            require_client_authentication=True,
         )
 
     @property
@@ -106,10 +129,9 @@ class Credentials:
         self.expires_at = pair.expires_at
         self.warnings = pair.warnings
 
-    def _server_pair(self) -> grpc.ServerCertificateConfiguration:
-        """GRPC calls this before every handshake, in a thread of its own."""
-        pair = self._pair
-        return grpc.ssl_server_certificate_configuration([(pair.key, pair.cert)], pair.ca)
+
+def _configuration(pair: KeyPair) -> grpc.ServerCertificateConfiguration:
+    return grpc.ssl_server_certificate_configuration([(pair.key, pair.cert)], pair.ca)
 
 
 def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Credentials | None:
@@ -234,7 +256,7 @@ def _call_fails(tls: Credentials | None, host: str) -> _Failure | None:
             if tls is None:
                 server.add_insecure_port(address)
             else:
-                server.add_secure_port(address, tls.server)
+                server.add_secure_port(address, tls.for_port())
         except RuntimeError:
             return _Failure("it cannot open a port with this key", has_port=False)
         try:

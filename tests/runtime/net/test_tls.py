@@ -6,6 +6,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import grpc
 import grpc.aio
@@ -115,7 +116,7 @@ async def test_the_words_of_this_grpcio(tmp_path: Path) -> None:
     ours, theirs = (credentials(certify(x, "IP:127.0.0.1"), "127.0.0.1") for x in homes)
     assert ours is not None
     server = grpc.aio.server()
-    port = server.add_secure_port("127.0.0.1:0", ours.server)
+    port = server.add_secure_port("127.0.0.1:0", ours.for_port())
     await server.start()
     dialled = Endpoint("127.0.0.1", port)
     try:
@@ -124,6 +125,34 @@ async def test_the_words_of_this_grpcio(tmp_path: Path) -> None:
                 with pytest.raises(grpc.aio.AioRpcError) as refused:
                     await ControlStub(channel).Status(StatusRequest(), timeout=5)
                 assert reason(refused.value).startswith(words)
+    finally:
+        await server.stop(0)
+
+
+async def test_each_port_takes_a_renewed_certificate_once(tmp_path, monkeypatch):
+    """GRPC may abort when it gets a new configuration while other handshakes begin."""
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
+    server = grpc.aio.server()
+    ports = [server.add_secure_port("127.0.0.1:0", tls.for_port()) for _ in range(2)]
+    await server.start()
+    configurations = Mock(wraps=grpc.ssl_server_certificate_configuration)
+    monkeypatch.setattr(grpc, "ssl_server_certificate_configuration", configurations)
+    (tmp_path / "other").mkdir()
+    of_another_authority = certify(tmp_path / "other", "IP:127.0.0.1")
+
+    async def connect_three_times():
+        for port in ports * 3:
+            async with transport.dial(Endpoint("127.0.0.1", port), "127.0.0.1", [], tls) as channel:
+                with pytest.raises(grpc.aio.AioRpcError, match="UNIMPLEMENTED"):
+                    await ControlStub(channel).Status(StatusRequest(), timeout=5)
+
+    try:
+        await connect_three_times()
+        assert configurations.call_count == 0
+        for _ in ("renewed", "reloaded with the same files"):
+            tls.renew(read(of_another_authority))
+            await connect_three_times()
+            assert configurations.call_count == len(ports)
     finally:
         await server.stop(0)
 
