@@ -119,7 +119,7 @@ class Peers(ABC):
             self._start(node)
 
     def swift(self, blow: Blow) -> bool:
-        return self.period < 0.5 and blow in {Blow.DAEMON, Blow.NODE, Blow.TERM}
+        return self.period < 0.5 and blow is not Blow.DAEMON_FROZEN
 
     def close(self) -> None:
         self._frozen.thaw()

@@ -31,7 +31,8 @@ REASONS = {
 METHOD = """[testing.md](testing.md#benches) has the options; `make bench` prints every figure.
 
 - Each host is a network namespace on one kernel, so a real network adds its latency. All systems
-  run side by side and get their faults in a random order.
+  run side by side and get their faults in a random order. While a crash, a handover or a cut
+  at the fastest timings is measured, the others restart nothing.
 - All run the same stand-in for a scheduler, and the kernel gives the times of its start and end.
   A real scheduler adds the time that it needs to stop and to start.
 - *whole node killed*: SIGKILL for all processes of the host. *link cut*: its cable is taken off

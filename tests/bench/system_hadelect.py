@@ -125,7 +125,7 @@ class Hadelect:
             leader.start()
 
     def swift(self, blow: Blow) -> bool:
-        return blow in SWIFT
+        return blow in SWIFT or self.lab.pool.preset == "fastest"
 
     def close(self) -> None:
         self._frozen.thaw()

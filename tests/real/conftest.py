@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.bench.quiet import Quiet
 from tests.real import packages
 
 JOURNAL = "journalctl --no-pager --no-hostname -n 40; hadelect status"
@@ -32,6 +33,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """A signal, so that the machines are removed afterwards."""
     for item in items:
         item.add_marker(pytest.mark.timeout(1200, method="signal"))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_protocol(item):
+    """A story marked `alone` has the cores to itself: the other file waits between two stories."""
+    quiet = Quiet(item.config.cache.mkdir("real"))
+    with quiet.alone() if item.get_closest_marker("alone") else quiet.busy():
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -266,8 +266,9 @@ def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) 
     all_ok(leader)
 
 
+@pytest.mark.alone
 def test_a_handover_with_a_long_queue(cluster: Cluster) -> None:
-    """It loses no job. The times are only shown: other stories run beside this one."""
+    """It loses no job. The times are printed for docs/reference/tested.md; the goal is 0.5 s."""
     for first in range(0, 10_000, 1000):
         sbatch = "sbatch -Q --hold -o /dev/null -J many{} --wrap true"
         cluster.login.sh(f"seq {first} {first + 999} | xargs -P 4 -I {{}} {sbatch}")
