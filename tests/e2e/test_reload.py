@@ -287,6 +287,7 @@ def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as callers:
         while callers.poll() is None:
             certify(tmp_path, f"IP:{leader.address}")
+            leader.replication.send_signal(signal.SIGHUP)
             assert reload(leader)[0] == 0
         assert (callers.returncode, callers.stdout.read()) == (0, "")
 
