@@ -30,7 +30,7 @@ SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler,
 MACHINES := debootstrap rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev deb rpm demo test test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb rpm demo test prepare-tests test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -59,12 +59,17 @@ demo: install
 	$(BIN)/hadelect demo
 
 # What every change must pass, in minutes. What needs root or a tool that cannot be installed is skipped, and says so.
-test: dev check
-	scripts/debian-packages $(DEBIAN) || true
+test: dev
+	$(MAKE) --no-print-directory --jobs=2 check prepare-tests
 	$(PYTHON) -m tests.everything --quick $(PYTEST)
 
+# Collecting compiles the tests once; else each of six processes would do it. Errors are shown when the tests run.
+prepare-tests: dev
+	scripts/debian-packages $(DEBIAN) || true
+	$(PYTHON) -m pytest tests --collect-only -qq >/dev/null || true
+
 # Everything: all stories in both modes, mutations, a real slurmctld. Run it before an issue is called resolved.
-test-all: dev check
+test-all: dev check prepare-tests
 	scripts/debian-packages $(DEBIAN) $(MORE) $(SLURM) $(BROWSER)
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	$(PYTHON) -m pytest tests/core $(ALL) --cov --cov-report= $(PYTEST)

@@ -7,11 +7,9 @@ schedulers at once never get a second try: they end the run.
     python -m tests.everything [--quick] [OPTION OF PYTEST...]
 """
 
-import subprocess
 import sys
 import time
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
 
@@ -64,14 +62,6 @@ class Part:
         return said if self.failed or not self.code else f"{said}; pytest ended with {self.code}"
 
 
-def compile_tests() -> None:
-    """Once in a new checkout: else each of six processes that start together would do it."""
-    compiled = Path(__file__).parent / "core" / "__pycache__"
-    if not compiled.exists() and not sys.dont_write_bytecode:
-        collect = [sys.executable, "-m", "pytest", "tests", "--collect-only", "-qq"]
-        subprocess.run(collect, stdout=subprocess.DEVNULL, check=False)
-
-
 def main(options: list[str]) -> int:
     """0 if every test passed, a story perhaps at its second try."""
     parts: list[Part] = []
@@ -79,7 +69,6 @@ def main(options: list[str]) -> int:
     failed: list[str] = []
     quick = "--quick" in options
     options = [option for option in options if option != "--quick"]
-    compile_tests()
     for name in [name for name in PARTS if quick == (name == QUICK)]:
         part = Part(name).run(*PARTS[name], *options)
         parts.append(part)
