@@ -29,18 +29,16 @@ def later_package(root: Path) -> Path:
     return packages.built(root, later=True)
 
 
+@pytest.fixture(scope="session")
+def quiet(pytestconfig):
+    """Lets a story that prints short times wait until the HTCondor pool is gone."""
+    return Quiet(pytestconfig.cache.mkdir("real"))
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """A signal, so that the machines are removed afterwards."""
     for item in items:
         item.add_marker(pytest.mark.timeout(1200, method="signal"))
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_protocol(item):
-    """A story marked `alone` has the cores to itself: the other file waits between two stories."""
-    quiet = Quiet(item.config.cache.mkdir("real"))
-    with quiet.alone() if item.get_closest_marker("alone") else quiet.busy():
-        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -26,10 +26,10 @@ def typed(command: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def pool(root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
+def pool(root, package, tmp_path_factory, quiet) -> Iterator[Pool]:
     site = Site(tmp_path_factory.mktemp("htcondor"), root, NAMES)
     pool = Pool(site)
-    with site.running(), pool.running():
+    with quiet.busy(), site.running(), pool.running():
         manual.install(pool.managers, package)
         pool.fill_collectors()
         pool.next_match(seconds=300)

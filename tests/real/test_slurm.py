@@ -266,21 +266,21 @@ def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) 
     all_ok(leader)
 
 
-@pytest.mark.alone
-def test_a_handover_with_a_long_queue(cluster: Cluster) -> None:
+def test_a_handover_with_a_long_queue(cluster: Cluster, quiet) -> None:
     """It loses no job. The times are printed for docs/reference/tested.md; the goal is 0.5 s."""
     for first in range(0, 10_000, 1000):
         sbatch = "sbatch -Q --hold -o /dev/null -J many{} --wrap true"
         cluster.login.sh(f"seq {first} {first + 999} | xargs -P 4 -I {{}} {sbatch}")
     before, gaps = cluster.queue(), []
     assert len(before) >= 10_000
-    for _ in range(3):
-        leader = cluster.controllers.leader()
-        cluster.copies_rest()
-        with cluster.controllers.gap_of_move(gaps):
-            leader.sh("hadelect handover --reason trial")
-        cluster.answers()
-        assert cluster.queue() == before
+    with quiet.alone():
+        for _ in range(5):
+            leader = cluster.controllers.leader()
+            cluster.copies_rest()
+            with cluster.controllers.gap_of_move(gaps):
+                leader.sh("hadelect handover --reason trial")
+            cluster.answers()
+            assert cluster.queue() == before
     print(f"10,000 jobs: no slurmctld for {', '.join(f'{gap:.2f}' for gap in gaps)} s")
 
 
