@@ -12,7 +12,10 @@ move, it runs from the end of the old one. **two**: two schedulers ran at once i
 trial. Mode `none` does that by design while the network is split. *never*: no node took over."""
 
 # Why a goal is missed, by the name of its row. Shown only if it is.
-STAGES = "A vote on disk comes first ([stages](architecture.md#one-failover))."
+STAGES = (
+    "A vote on disk comes first ([stages](architecture.md#one-failover)), and all systems share"
+    " the cores. [Growth](#growth) times a crash in a pool that runs alone."
+)
 DRIFT = "The allowance for clock drift takes 20 of those 25 ms, and a vote on disk follows."
 IDLE_CPU = "It also runs the election and two supervising processes, as 0.2.0 did."
 IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run."

@@ -266,6 +266,7 @@ def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) 
     all_ok(leader)
 
 
+@pytest.mark.timeout(2400, method="signal")  # It waits for HTCondor's stories.
 def test_a_handover_with_a_long_queue(cluster: Cluster, quiet) -> None:
     """It loses no job. The times are printed for docs/reference/tested.md; the goal is 0.5 s."""
     for first in range(0, 10_000, 1000):
