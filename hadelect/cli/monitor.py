@@ -41,7 +41,7 @@ from hadelect.monitor.failures import (
 from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
-from hadelect.replication.disk import NewerError
+from hadelect.replication.files.disk import NewerError
 from hadelect.runtime.admin.health import RUNNING, hold_warning, state_warnings
 from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.clock import seconds_of, stamp_at

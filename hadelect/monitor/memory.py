@@ -21,8 +21,8 @@ import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.monitor.failures import Failure, What
-from hadelect.replication.disk import check_format
-from hadelect.replication.json_files import write
+from hadelect.replication.files.disk import check_format
+from hadelect.replication.store.json_files import write
 from hadelect.runtime.telemetry.milestones import Milestone
 
 # The format of the file. The number rises when an existing key changes its meaning.

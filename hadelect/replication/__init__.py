@@ -1,26 +1,15 @@
 """The replication daemon: keeps a complete, current copy of the scheduler's state on every member.
 
 hadelect/core/replication decides which version is taken, fetched and installed. This package
-carries the decisions out.
+carries the decisions out. Each folder imports only those below it.
 
-    __main__, daemon            the process; one daemon, put together from its parts
-    driver                      feeds events to the policy and carries out its effects
-    file_watcher                tells the policy of writes, and when a snapshot is due
-    local_had, state_service    requests of HAD and of operators
-    peers, transfer, wire       the other replication daemons
-    json_files, metrics         notes for the next run; Prometheus
-    version_store, store_parts  turns files into versions and back, with the help of:
-      snapshot, incoming        make a version from the live files, or from a peer
-      last_writes               what is read after a scheduler's end
-      switch                    makes a version live
-      read_only_store           serves versions to peers
-      saver, saved_copies       save what is replaced; the copies as plain files
-      damage, provenance_file   signs of an accident; who wrote the live files, and where
-      shadow, blocks, catalog   keep versions: the second copy, older blocks, the index
-      manifest                  entries and their digests
-      watches, late_writes      which paths were written; whether that was during a switch
-      unseen_writes, open_files the writes that inotify does not report
-      file_tree, inotify, disk  stat(), events, the system calls that write and their errors
+    daemon/     One daemon. `driver` feeds events to the policy and carries out its effects.
+                `local_had` and `state_service` take the requests of HAD and of operators.
+    network/    The other replication daemons: `peers` connects, and `transfer` copies versions.
+    store/      `version_store` turns files into versions and back. `snapshot` and `incoming` make
+                a version, `switch` makes one live, and `saver` saves what is replaced.
+    watching/   `file_watcher` tells the policy of writes, and when a snapshot is due.
+    files/      Safe access to files, their entries and blocks, and the catalog of versions.
 
 Terms:
 

@@ -22,8 +22,8 @@ from hadelect.config.load import load_replication
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.replication.daemon import Daemon, MemberDeps, Prepared, prepare
-from hadelect.replication.disk import EmptyStateError, LockedError, StoreError
+from hadelect.replication.daemon.daemon import Daemon, MemberDeps, Prepared, prepare
+from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
 from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse

@@ -32,10 +32,10 @@ from hadelect.core.vocabulary import (
     public_name,
 )
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication import wire
-from hadelect.replication.json_files import put_note
-from hadelect.replication.manifest import BlockRef
-from hadelect.replication.peers import LocalMember, MessageSealer, Seal, transcript
+from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.network import wire
+from hadelect.replication.network.peers import LocalMember, MessageSealer, Seal, transcript
+from hadelect.replication.store.json_files import put_note
 from hadelect.runtime.net.wire import Wire, put_version
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool

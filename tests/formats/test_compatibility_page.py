@@ -7,8 +7,9 @@ import pytest
 
 from hadelect.core import record
 from hadelect.monitor import memory
-from hadelect.replication import catalog, json_files, provenance_file, saved_copies
-from hadelect.replication import wire as replication_wire
+from hadelect.replication.files import catalog
+from hadelect.replication.network import wire as replication_wire
+from hadelect.replication.store import json_files, provenance_file, saved_copies
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
 from hadelect.runtime.admin import proofs

@@ -17,9 +17,9 @@ from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.versions import Break, BreakCause, TermEnd
 from hadelect.core.vocabulary import Term
-from hadelect.replication.catalog import FORMAT, Catalog
-from hadelect.replication.disk import StoreError
-from hadelect.replication.json_files import NoteFile, UnsentMessages
+from hadelect.replication.files.catalog import FORMAT, Catalog
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
 from tests.e2e.releases import RELEASED, unpacked
 from tests.ports import free_ports

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.vocabulary import Name
-from hadelect.replication.disk import NewerError
-from hadelect.replication.shared_files import SHARED_FILE, SharingMembers
+from hadelect.replication.files.disk import NewerError
+from hadelect.replication.network.shared_files import SHARED_FILE, SharingMembers
 
 
 def test_the_sample_is_read_and_a_newer_file_is_refused(tmp_path: Path) -> None:

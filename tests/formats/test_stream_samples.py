@@ -16,8 +16,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.versions import BreakCause, as_break
 from hadelect.core.vocabulary import Arbitration, Identity, Name
 from hadelect.pb import election_pb2, replication_pb2
-from hadelect.replication import wire
-from hadelect.replication.peers import (
+from hadelect.replication.network import wire
+from hadelect.replication.network.peers import (
     WATCH,
     LocalMember,
     MessageSealer,

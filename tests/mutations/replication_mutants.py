@@ -7,7 +7,7 @@ POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_
 REPLICATION = (
     Mutant(
         "a copy of what was there before is used",
-        "replication/snapshot.py",
+        "replication/store/snapshot.py",
         "        if self.early_copies is not None:\n            self.early_copies.drop(spot)\n",
         "        if self.early_copies is not None:\n",
         "a version whose shadow is not what its digests say",
@@ -151,7 +151,7 @@ REPLICATION = (
     ),
     Mutant(
         "installs without the lock",
-        "replication/switch.py",
+        "replication/store/switch.py",
         "            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)\n",
         "            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)\n",
         "the state is exchanged under a running controllee",
@@ -159,7 +159,7 @@ REPLICATION = (
     ),
     Mutant(
         "what an older version needs is not synced",
-        "replication/shadow.py",
+        "replication/store/shadow.py",
         "        packs.sync()\n",
         "",
         "a version that is listed cannot be restored after a power cut",
@@ -167,7 +167,7 @@ REPLICATION = (
     ),
     Mutant(
         "files of a copy are not synced",
-        "replication/shadow.py",
+        "replication/store/shadow.py",
         "                disk.sync(fd)\n",
         "                pass\n",
         "after a power cut the copy that is to be started on has empty files",
@@ -175,7 +175,7 @@ REPLICATION = (
     ),
     Mutant(
         "an exchange is not synced",
-        "replication/switch.py",
+        "replication/store/switch.py",
         "                disk.sync(root.parent)\n        pairs",
         "        pairs",
         "after a power cut the old state is live and is taken for the new one",

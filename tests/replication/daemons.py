@@ -21,11 +21,11 @@ from hadelect.config.model import (
 from hadelect.core.frozen import replace
 from hadelect.core.versions import Version
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
-from hadelect.replication.disk import Worker
-from hadelect.replication.driver import Core
-from hadelect.replication.manifest import BlockRef
-from hadelect.replication.version_store import Options, Store
+from hadelect.replication.daemon.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
+from hadelect.replication.daemon.driver import Core
+from hadelect.replication.files.disk import Worker
+from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
 from tests.replication import small_policy
 from tests.runtime.members import addresses, config_of, until

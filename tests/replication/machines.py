@@ -9,9 +9,9 @@ from pathlib import Path
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
-from hadelect.replication.file_watcher import Watched
-from hadelect.replication.manifest import BLOCK
-from hadelect.replication.version_store import Options, Store
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store.version_store import Options, Store
+from hadelect.replication.watching.file_watcher import Watched
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)

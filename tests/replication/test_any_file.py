@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import disk, file_tree, watches
-from hadelect.replication.catalog import Draft
-from hadelect.replication.disk import StoreError
-from hadelect.replication.manifest import (
+from hadelect.replication.files import disk, file_tree
+from hadelect.replication.files.catalog import Draft
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.manifest import (
     BLOCK,
     MAX_PATH,
     MAX_TIME_NS,
@@ -25,6 +25,7 @@ from hadelect.replication.manifest import (
     Refused,
     header_hash,
 )
+from hadelect.replication.watching import watches
 from tests.replication.machines import Member, replicate, same, tree
 from tests.seeds import few_first
 

@@ -14,10 +14,12 @@ import pytest
 
 from hadelect.core.replication.events import Changed
 from hadelect.core.versions import Lineage
-from hadelect.replication import disk, file_tree, file_watcher, inotify, shadow, watches
-from hadelect.replication.disk import StoreError
-from hadelect.replication.file_tree import EntryPath
-from hadelect.replication.watches import Watches
+from hadelect.replication.files import disk, file_tree
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.file_tree import EntryPath
+from hadelect.replication.store import shadow
+from hadelect.replication.watching import file_watcher, inotify, watches
+from hadelect.replication.watching.watches import Watches
 from tests.replication.machines import Member, fill, replicate, same, tree
 from tests.runtime.members import until
 

@@ -15,9 +15,9 @@ from hadelect.core.replication.events import Failure, LeaderUpdate
 from hadelect.core.versions import Lineage
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.replication.daemon import CALLS, WAITING_CALLS
-from hadelect.replication.peers import SIZE, Seal
-from hadelect.replication.wire import take_daemons
+from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS
+from hadelect.replication.network.peers import SIZE, Seal
+from hadelect.replication.network.wire import take_daemons
 from hadelect.runtime.net.wire import ProtocolError
 from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 

@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Lineage
-from hadelect.replication.version_store import MOST_ALARMS, SAME_ACCIDENT_SECONDS
+from hadelect.replication.store.version_store import MOST_ALARMS, SAME_ACCIDENT_SECONDS
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
 
 HOUR = 3600

@@ -11,12 +11,13 @@ from typing import Never
 
 import pytest
 
-from hadelect.replication import blocks, disk, snapshot
-from hadelect.replication.blocks import Copy, EarlyCopies, Reader
-from hadelect.replication.file_tree import EntryPath
-from hadelect.replication.manifest import BLOCK
-from hadelect.replication.snapshot import PathsToCheck, Snapshot
-from hadelect.replication.watches import Watches
+from hadelect.replication.files import blocks, disk
+from hadelect.replication.files.blocks import Copy, EarlyCopies, Reader
+from hadelect.replication.files.file_tree import EntryPath
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store import snapshot
+from hadelect.replication.store.snapshot import PathsToCheck, Snapshot
+from hadelect.replication.watching.watches import Watches
 from tests.replication.machines import Member, replicate, same
 
 CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.

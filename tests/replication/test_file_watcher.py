@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.events import Changed, Checked, Warned
-from hadelect.replication import disk, file_tree, inotify, unseen_writes, watches
-from hadelect.replication.file_watcher import SnapshotTrigger
+from hadelect.replication.files import disk, file_tree
+from hadelect.replication.watching import inotify, unseen_writes, watches
+from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from tests.replication.machines import Member, replicate
 from tests.runtime.members import until
 

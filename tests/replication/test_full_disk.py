@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.__main__ import is_transient
-from hadelect.replication.disk import StoreError
-from hadelect.replication.manifest import BLOCK
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.manifest import BLOCK
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 
 CLONE_NEWNS = 0x00020000

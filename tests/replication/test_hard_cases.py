@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import blocks, disk, file_tree, shadow, store_parts
-from hadelect.replication.catalog import Row
-from hadelect.replication.disk import ParentReplacedError, StoreError
-from hadelect.replication.file_tree import signature
-from hadelect.replication.manifest import BLOCK, RUN
-from hadelect.replication.shadow import Shadow
-from hadelect.replication.version_store import Options, Store
+from hadelect.replication.files import blocks, disk, file_tree
+from hadelect.replication.files.catalog import Row
+from hadelect.replication.files.disk import ParentReplacedError, StoreError
+from hadelect.replication.files.file_tree import signature
+from hadelect.replication.files.manifest import BLOCK, RUN
+from hadelect.replication.store import shadow, store_parts
+from hadelect.replication.store.shadow import Shadow
+from hadelect.replication.store.version_store import Options, Store
 from tests.replication.machines import Member, replicate, same, tree
 
 PROVEN = 0.03  # Seconds after which the time of a file proves that nobody wrote to it since.

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from hadelect.core.versions import BreakCause
-from hadelect.replication import blocks, disk, shadow, snapshot
-from hadelect.replication.manifest import BLOCK
+from hadelect.replication.files import blocks, disk
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store import shadow, snapshot
 from tests.replication.machines import (
     ALARM,
     KEPT,

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication import file_tree, snapshot, watches
+from hadelect.replication.files import file_tree
+from hadelect.replication.store import snapshot
+from hadelect.replication.watching import watches
 from tests.replication.daemons import Had, pool
 from tests.replication.machines import Member, replicate, tree
 

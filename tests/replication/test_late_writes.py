@@ -4,8 +4,9 @@ import shutil
 
 import pytest
 
-from hadelect.replication import saved_copies, watches
-from hadelect.replication.switch import Switch
+from hadelect.replication.store import saved_copies
+from hadelect.replication.store.switch import Switch
+from hadelect.replication.watching import watches
 from tests.replication.machines import ALARM, Member, replicate, same, send
 
 LATE = b"written late"

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import file_tree, watches
+from hadelect.replication.files import file_tree
+from hadelect.replication.watching import watches
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
 from tests.replication.machines import Member, replicate, same

@@ -14,10 +14,10 @@ from hadelect.core.replication.events import Found
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.versions import Break, BreakCause
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.replication.daemon import found_on_disk
-from hadelect.replication.disk import NewerError
-from hadelect.replication.json_files import NOTE_FILE, NoteFile, put_note, write
-from hadelect.replication.provenance_file import NAME, SIZE
+from hadelect.replication.daemon.daemon import found_on_disk
+from hadelect.replication.files.disk import NewerError
+from hadelect.replication.store.json_files import NOTE_FILE, NoteFile, put_note, write
+from hadelect.replication.store.provenance_file import NAME, SIZE
 from tests.replication.machines import Member, fill, follow, replicate
 
 ENDED = Provenance(Term(1), Phase.ENDED, BreakCause.EDITED)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication.manifest import BLOCK
+from hadelect.replication.files.manifest import BLOCK
 from tests.e2e.disks import Disk
 from tests.replication.machines import ALARM, KEPT, Member, replace_files, replicate, same
 

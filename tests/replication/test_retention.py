@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication import blocks
-from hadelect.replication.manifest import BLOCK
-from hadelect.replication.store_parts import retained
+from hadelect.replication.files import blocks
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store.store_parts import retained
 from tests.replication.machines import Member, fill, tree
 
 DAY = 86400

@@ -10,9 +10,9 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
-from hadelect.replication import store_parts
-from hadelect.replication.disk import EmptyStateError, GoneError, LockedError, StoreError
-from hadelect.replication.saved_copies import LEFTOVERS_KEPT, files_in, kept_version
+from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
+from hadelect.replication.store import store_parts
+from hadelect.replication.store.saved_copies import LEFTOVERS_KEPT, files_in, kept_version
 from tests.replication.machines import (
     ALARM,
     KEPT,

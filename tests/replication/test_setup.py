@@ -11,9 +11,9 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.events import PeerUp, SharesFiles
 from hadelect.core.versions import continued
 from hadelect.core.vocabulary import Name, Term
-from hadelect.replication.disk import StoreError
-from hadelect.replication.shared_files import SHARED_FILE
-from hadelect.replication.wire import Account
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.network.shared_files import SHARED_FILE
+from hadelect.replication.network.wire import Account
 from tests.mounting import bound
 from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running, until
 from tests.replication.machines import Member, fill, replicate, send

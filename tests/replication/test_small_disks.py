@@ -13,8 +13,8 @@ import pytest
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.versions import BreakCause
 from hadelect.core.vocabulary import Term
-from hadelect.replication.disk import NoRoomToSaveError, StoreError
-from hadelect.replication.provenance_file import MARK_FILE
+from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
+from hadelect.replication.store.provenance_file import MARK_FILE
 from hadelect.supervisor.linux import boot_id
 from tests.replication.machines import (
     ALARM,

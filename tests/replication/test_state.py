@@ -19,8 +19,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.core.versions import continued
 from hadelect.core.vocabulary import Term
-from hadelect.replication.daemon import options_of
-from hadelect.replication.version_store import Store
+from hadelect.replication.daemon.daemon import options_of
+from hadelect.replication.store.version_store import Store
 from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 
 MIB = 1 << 20

@@ -14,17 +14,18 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.versions import Lineage, TermEnd, Version, contains
 from hadelect.core.vocabulary import Term
-from hadelect.replication import blocks, disk, shadow, store_parts
-from hadelect.replication.disk import (
+from hadelect.replication.files import blocks, disk
+from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
     StoreError,
     UnstableError,
 )
-from hadelect.replication.file_tree import signature
-from hadelect.replication.manifest import BLOCK, EntryChange, Kind, Refused
-from hadelect.replication.version_store import Options, Store
+from hadelect.replication.files.file_tree import signature
+from hadelect.replication.files.manifest import BLOCK, EntryChange, Kind, Refused
+from hadelect.replication.store import shadow, store_parts
+from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor import state_lock
 from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
 

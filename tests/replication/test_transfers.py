@@ -14,10 +14,10 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Name, Term
-from hadelect.replication import transfer, wire
-from hadelect.replication.driver import SnapshotCommand
-from hadelect.replication.manifest import BlockRef
-from hadelect.replication.peers import (
+from hadelect.replication.daemon.driver import SnapshotCommand
+from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.network import transfer, wire
+from hadelect.replication.network.peers import (
     WATCH,
     MessageSealer,
     PeerStream,
@@ -25,7 +25,7 @@ from hadelect.replication.peers import (
     read_word,
     transcript,
 )
-from hadelect.replication.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
+from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from hadelect.runtime.net.transport import StreamEnded
 from tests.certificates import certify
 from tests.replication.daemons import Had, Running, Settings, pool, until

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from hadelect.core.versions import Lineage
-from hadelect.replication import watches
-from hadelect.replication.disk import EmptyStateError
-from hadelect.replication.manifest import BLOCK
+from hadelect.replication.files.disk import EmptyStateError
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.watching import watches
 from tests.replication.machines import Member, fill, replicate, same, tree
 
 pytestmark = pytest.mark.full

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.manifest import BLOCK, BlockRef, Refused
-from hadelect.replication.wire import PART_BYTES, put_pieces, take_pieces
+from hadelect.replication.files.manifest import BLOCK, BlockRef, Refused
+from hadelect.replication.network.wire import PART_BYTES, put_pieces, take_pieces
 
 ASKED = [BlockRef(0, b"file", 0, 16)] * 9
 SIZES = st.sampled_from([0, 1, 127, 128, 16_383, 16_384, BLOCK, 16 * BLOCK])

@@ -1,6 +1,6 @@
 """The state files of one machine and what its replication daemon keeps of them: on disk.
 
-The contract of hadelect/replication/version_store.py, without files:
+The contract of hadelect/replication/store/version_store.py, without files:
 1. What is held, received and kept outlives every process; each call is done whole or not at all.
 2. Nothing is installed while a tree may live here.
 3. A second copy, the shadow, is all that a version has once the live files are written to: a

@@ -250,7 +250,7 @@ class ReplicationDaemon(Sleeper):
         self.feed(word)
 
     def follow(self, told: Daemons) -> None:
-        """As replication/daemon.py: one that was removed has no peers."""
+        """As replication/daemon/daemon.py: one that was removed has no peers."""
         members, seats = told.members, told.seats
         if self.name not in members:
             members, seats = (self.name,), (self.rules.seat,)

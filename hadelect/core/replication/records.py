@@ -31,7 +31,7 @@ class Phase(Enum):
 class Provenance:
     """The proof that the live files may become a version.
 
-    The store adds the boot and the directory for which it holds (replication/provenance_file.py).
+    The store adds the boot and the directory for which it holds (provenance_file.py).
     """
 
     term: Term = NO_TERM  # In which we wrote last. NO_TERM exactly in phase COPY.

@@ -17,7 +17,7 @@ from hadelect.config.model import Config, LogSpec, TlsSpec
 from hadelect.core.frozen import replace
 from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.replication import daemon
+from hadelect.replication.daemon import daemon
 from hadelect.runtime import reload
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import (

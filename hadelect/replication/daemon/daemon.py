@@ -1,0 +1,600 @@
+"""One replication daemon: startup checks, then all parts, started and stopped in order.
+
+Nothing here belongs to the process (signals and exit codes are in __main__.py), so that
+several daemons can live in one process, as they do in tests.
+"""
+
+import asyncio
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from hadelect import __version__
+from hadelect.config.model import Address, Config, ReplicationSpec
+from hadelect.config.schema import Change
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication.effects import Emit, Matter
+from hadelect.core.replication.events import (
+    Advert,
+    Found,
+    Heard,
+    PeerDown,
+    PeerUp,
+    Reloaded,
+    Warned,
+)
+from hadelect.core.replication.state import ReplicationRules
+from hadelect.core.vocabulary import Millis, Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
+from hadelect.replication.daemon.driver import (
+    CatchUpTask,
+    Core,
+    Driver,
+    FileTools,
+    FileWork,
+    SnapshotCommand,
+    World,
+)
+from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.daemon.setup_watch import SetupDeps, SetupWatch
+from hadelect.replication.daemon.state_service import (
+    PeerView,
+    StateService,
+    StateSources,
+    StateView,
+)
+from hadelect.replication.files.disk import Worker
+from hadelect.replication.metrics import Metrics
+from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
+from hadelect.replication.network.transfer import Downloads, RateLimit, TransferDeps, Uploads
+from hadelect.replication.network.wire import Members
+from hadelect.replication.store.json_files import NoteFile, UnsentMessages
+from hadelect.replication.store.version_store import Options, Store
+from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
+from hadelect.runtime.admin.http import HttpServer, HttpView
+from hadelect.runtime.net import ports, tls, transport
+from hadelect.runtime.net.ports import Place, PortError
+from hadelect.runtime.net.tls import Credentials, TlsError, credentials
+from hadelect.runtime.net.transport import AddressBook, Resolver, lookup, strict_server
+from hadelect.runtime.reload import Found as FoundFiles
+from hadelect.runtime.reload import Outcome, Reloader
+from hadelect.runtime.startup_checks import Attempts, LogError, log_of
+from hadelect.runtime.telemetry.log import Log
+from hadelect.runtime.threads import in_a_thread
+from hadelect.supervisor.linux import Notifier, boot_id
+
+# --- The gRPC servers ---
+#
+# One listens on the REPLICATION_LIST port, another on the Unix socket: a flood at the port must not
+# keep HAD and operators out. Both have all methods, and each call checks where it came in. Calls of
+# other services are counted and dropped (runtime/net/transport.py).
+
+MAX_REQUEST = 128 << 10  # Bytes of one received message.
+CALLS = 32  # At once, on one connection.
+# Calls of one method that wait for the event loop; gRPC cancels further ones. Each holds memory,
+# even if its caller is gone: with gRPC's own limit of 1,000 to 3,000, a flood takes 50 MB.
+WAITING_CALLS = 192  # Three from each peer of the largest pool.
+
+
+def server_options() -> transport.Options:
+    own = {
+        "grpc.max_receive_message_length": MAX_REQUEST,
+        "grpc.max_concurrent_streams": CALLS,
+        "grpc.server.max_pending_requests": WAITING_CALLS,
+        "grpc.server.max_pending_requests_hard_limit": WAITING_CALLS,
+    }
+    return [*(dict(transport.server_options()) | own).items()]
+
+
+def build_server(
+    peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
+) -> grpc.aio.Server:
+    """Made without ports; runtime/net/ports.py adds them."""
+    server = strict_server(server_options(), lambda: metrics.refused("junk"))
+    # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
+    # serialize their answers themselves.
+    calls: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
+        "Watch": grpc.stream_stream_rpc_method_handler(peers.accept),
+        "Changes": grpc.unary_stream_rpc_method_handler(
+            uploads.changes, request_deserializer=pb.ChangesRequest.FromString
+        ),
+        "Blocks": grpc.unary_stream_rpc_method_handler(
+            uploads.blocks, request_deserializer=pb.BlocksRequest.FromString
+        ),
+    }
+    server.add_registered_method_handlers("hadelect.v1.Replication", calls)
+    follow: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
+        "Follow": grpc.stream_stream_rpc_method_handler(local.follow)
+    }
+    server.add_registered_method_handlers("hadelect.v1.Local", follow)
+    add_StateServicer_to_server(state_service, server)
+    return server
+
+
+# --- Startup checks: what an operator must correct stops the start ---
+#
+# All problems are reported at once, one line each, each with the remedy.
+
+LOCK = "state.lock"  # In HAD_STATE_DIR; held while a scheduler runs.
+DIRECTORY = "replication"  # The store's directory in HAD_STATE_DIR.
+
+
+class KeyUnreadable(Exception):
+    """One line with the remedy."""
+
+
+@frozen_struct
+class Prepared:
+    config: Config
+    spec: ReplicationSpec
+    rules: ReplicationRules
+    seal: Seal
+    tls: Credentials | None
+    place: Place
+    log: Log
+
+
+def prepare(config: Config) -> Prepared:
+    """Check a configuration from `load_replication`. Raises ConfigError."""
+    spec = config.replication
+    assert spec is not None
+    tried = Attempts(TlsError, PortError, KeyUnreadable, LogError)
+    alone = len(config.members) == 1
+    tls = tried(lambda: credentials(config.tls, spec.me.host, alone=alone))
+    at = ports.place_of(spec.me)
+    place = Place(at.ip, at.port, "REPLICATION_LIST")
+    tried(lambda: ports.check_tcp(place))
+    seal = tried(lambda: _seal(config.pool, spec.key_file))
+    log = tried(lambda: log_of(config))
+    if tried.failed or seal is None or log is None:
+        raise tried.refusal()
+    if tls is not None:
+        config = replace(config, warnings=(*config.warnings, *tls.warnings))
+    return Prepared(config, spec, rules_of(config), seal, tls, place, log)
+
+
+def rules_of(config: Config) -> ReplicationRules:
+    spec = config.replication
+    assert spec is not None
+    return ReplicationRules(
+        me=Name(config.me.name),
+        members=tuple(Name(member.name) for member in config.members),
+        interval_ms=_millis(spec.interval),
+        max_lag_ms=_millis(spec.max_lag),
+        flush_ms=_millis(spec.flush_timeout),
+    )
+
+
+def addresses_of(config: Config) -> list[Address]:
+    """The replication daemons, by their members' names."""
+    assert config.replication is not None
+    both = zip(config.members, config.replication.daemons, strict=True)
+    return [Address(member.name, daemon.host, daemon.port) for member, daemon in both]
+
+
+def local_member_of(prepared: Prepared) -> LocalMember:
+    config, rules = prepared.config, prepared.rules
+    return LocalMember(
+        pool=config.pool,
+        me=rules.me,
+        members=rules.members,
+        roots=len(prepared.spec.roots),
+        life=secrets.token_bytes(16),
+        seal=prepared.seal,
+        tls=prepared.tls,
+        connection_timeout=config.connection_timeout,
+    )
+
+
+def options_of(config: Config) -> tuple[Path, tuple[Path, ...], Options]:
+    """The arguments of Store.open."""
+    spec = config.replication
+    assert spec is not None
+    options = Options(config.state_dir / LOCK, spec.keep)
+    return config.state_dir / DIRECTORY, spec.roots, options
+
+
+def _seal(pool: str, path: Path | None) -> Seal:
+    try:
+        return Seal(pool, read_key(path))
+    except OSError as error:
+        raise KeyUnreadable(
+            f"REPLICATION_KEY_FILE: {path}: {error.strerror}; make it readable for this user alone"
+        ) from None
+
+
+def _millis(seconds: float) -> Millis:
+    return Millis(round(seconds * 1000))
+
+
+def found_on_disk(store: Store, note_file: NoteFile) -> Found:
+    """What the last run has left for the policy. Raises StoreError."""
+    note, stored = note_file.read(), store.provenance_file.stored
+    record = store.provenance_file.provenance(store.held, store.number)
+    return Found(
+        store.held,
+        note.known,
+        note.age_ms,
+        note.highest_foreign,
+        store.received,
+        store.number,
+        lag=note.lag,
+        lag_of=note.lag_of,
+        provenance=record,
+        provenance_ms=_millis(time.time() - stored.at),
+        rebooted=(stored.boot if record else note_file.boot()) not in {"", boot_id()},
+        in_use=store.is_in_use(),
+    )
+
+
+# --- The daemon ---
+
+PULSE_SECONDS = 1.0
+DEAD_AFTER = 5.0  # Seconds without a pulse: the loop does not advance.
+STOP_GRACE_SECONDS = 0.5
+EXIT_RESTART = 75  # EX_TEMPFAIL
+QUIET = {Matter.VERSION, Matter.INSTALLED}  # Frequent: logged only with D_FULLDEBUG.
+FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
+
+
+@frozen_struct
+class MemberDeps:
+    """The daemon's dependencies on its process."""
+
+    core: Core
+    crashed: Callable[[], None]
+    systemd: Notifier
+    read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
+
+
+class Daemon:
+    """Create it inside a running event loop, by `open`."""
+
+    @classmethod
+    async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
+        """Raises StoreError."""
+        worker = Worker()
+        store = await worker.do(lambda: Store.open(*options_of(prepared.config)))
+        return cls(prepared, process, (worker, store))
+
+    def __init__(
+        self, prepared: Prepared, process: MemberDeps, opened: tuple[Worker, Store]
+    ) -> None:
+        self._prepared = prepared
+        self._systemd = process.systemd
+        self._worker, self.store = opened
+        self._upload_worker = Worker("uploads")
+        self.config, self.log = prepared.config, prepared.log
+        rules = prepared.rules
+        self.metrics, self.alone = Metrics(rules.peers), not rules.peers
+        self.driver = Driver(rules, process.core, process.crashed)
+        self._reloads = Reloader(self, process.read)
+        ours = local_member_of(prepared)
+        self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
+        self.setup = SetupWatch(self._setup_deps())
+        self.store.obstacle = self.setup.obstacle
+        self.peers = Peers(ours, self.book, self, self.setup)
+        deps = self._transfer_deps()
+        self.downloads = Downloads(ours, self.peers, deps)
+        self.unsent = UnsentMessages(self.config.state_dir, self._warn)
+        self.local = LocalHad(
+            self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
+        )
+        self.local.note, self.local.follow_members = self.note, self._follow
+        self.local.compare = self._compare
+        watched = Watched(
+            self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
+        )
+        self.trigger = SnapshotTrigger(
+            watched, lambda: self.spec.settle, self.driver.submit, self._warn
+        )
+        self._build_file_work(process.crashed)
+        self.note_file = NoteFile(self.config.state_dir, self._warn)
+        uploads = Uploads(ours, deps, self.book.host)
+        services = (self.peers, uploads, self.local, self.state_service, self.metrics)
+        self._port_server, self._socket_server = build_server(*services), build_server(*services)
+        self._http: HttpServer | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._pulse_at = asyncio.get_running_loop().time()
+
+    def _compare(self, answer: Callable[[], None]) -> None:
+        loop = asyncio.get_running_loop()
+
+        def compare() -> None:
+            self.store.compare_early()
+            loop.call_soon_threadsafe(answer)
+
+        self._worker.begin(compare)
+
+    def _setup_deps(self) -> SetupDeps:
+        return SetupDeps(
+            config=lambda: self.config,
+            peers=lambda: self.driver.rules.peers,
+            leads=lambda: self.local.update.leads,
+            submit=self.driver.submit,
+            warn=self._warn,
+        )
+
+    def _transfer_deps(self) -> TransferDeps:
+        return TransferDeps(
+            store=self.store,
+            worker=self._worker,
+            upload_worker=self._upload_worker,
+            rate=RateLimit(lambda: self.spec.rate_limit),
+            rate_in=RateLimit(lambda: self.spec.rate_limit),
+            metrics=self.metrics,
+            packed=lambda: self.spec.compression == "zstd",
+            lifetime=lambda: self.spec.transfer_lifetime,
+        )
+
+    def _build_file_work(self, crashed: Callable[[], None]) -> None:
+        command = SnapshotCommand(
+            lambda: self.spec.snapshot_command, lambda: self.local.controllee_may_run
+        )
+        tools = FileTools(
+            store=self.store,
+            worker=self._worker,
+            trigger=self.trigger,
+            downloads=self.downloads,
+            command=command,
+            metrics=self.metrics,
+            done=self._on_work_done,
+            warn=self._warn,
+            restart=lambda: self.stop_soon(EXIT_RESTART),
+        )
+        self.files = FileWork(tools, self.driver.submit, crashed)
+        sources = StateSources(
+            pool=self.config.pool,
+            me=self.driver.rules.me,
+            roots=self.spec.roots,
+            store=self.store,
+            worker=self._worker,
+            local=self.local,
+            downloads=self.downloads,
+            replica=lambda: self.driver.replica,
+            peers=self._peers,
+            alarm=self._alarm,
+        )
+        self.state_view = StateView(sources)
+        self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
+        self.downloads.changed = self.state_view.touch
+        self.state_service = StateService(self.driver, self.state_view, sources, self._log_command)
+
+    @property
+    def spec(self) -> ReplicationSpec:
+        assert self.config.replication is not None
+        return self.config.replication
+
+    # --- Start and stop ---
+
+    async def start(self) -> None:
+        """Listen on the ports and boot the policy. Raises PortError, StoreError."""
+        prepared = self._prepared
+        found = found_on_disk(self.store, self.note_file)
+        self.setup.start()
+        ports.add_port(self._port_server, prepared.place, prepared.tls)
+        ports.add_socket(self._socket_server, self.config.replication_socket, "HAD_STATE_DIR")
+        self._serve_http()
+        await self._port_server.start()
+        await self._socket_server.start()
+        await self.state_view.refreshed()
+        await self.trigger.start()
+        world = World(
+            self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
+        )
+        self.driver.boot(world, found)
+        self.note(f"hadelect {__version__}, replication of {self._roots()}")
+        for warning in self.config.warnings:
+            self.note(warning, warning=True)
+        self._systemd.ready("replicating")
+
+    async def run(self) -> int:
+        """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
+        own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
+        ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
+        for part in (self.peers.run(), self.book.keep(), *own, ending):
+            self._tasks.add(asyncio.get_running_loop().create_task(part))
+        lasting = set(self._tasks)
+        while not self.ended.done():
+            done, _ = await asyncio.wait(
+                {self.ended, *lasting}, return_when=asyncio.FIRST_COMPLETED
+            )
+            for task in done & lasting:
+                task.result()  # Raises the task's error.
+                lasting.discard(task)
+        return self.ended.result()
+
+    def stop_soon(self, code: int = 0) -> None:
+        if not self.ended.done():
+            self.ended.set_result(code)
+
+    async def stop(self) -> None:
+        """End all streams and tasks. The disk needs no cleanup: it is always consistent."""
+        self.peers.close()
+        self.state_view.close()
+        self.local.close()
+        self.driver.close()
+        self.trigger.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        servers = (self._port_server, self._socket_server)
+        await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
+        if self._http is not None:
+            await in_a_thread(self._http.close)
+        self.note_file.close()
+        self.unsent.close()
+        self.setup.close()
+        self._worker.close()
+        self._upload_worker.close()
+        self.log.close()
+
+    async def _pulse(self) -> None:
+        watchdog = self._systemd.watchdog_seconds
+        while True:
+            self._pulse_at = asyncio.get_running_loop().time()
+            if watchdog is not None:
+                self._systemd.watchdog()
+            await asyncio.sleep(min(PULSE_SECONDS, watchdog or PULSE_SECONDS))
+
+    def _on_work_done(self) -> None:
+        self.state_view.refresh()
+        self.catch_up_task.wake()
+
+    def _alarm(self, texts: tuple[str, ...]) -> None:
+        self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
+        self.driver.submit(Warned("store", texts))
+
+    def _roots(self) -> str:
+        return ", ".join(str(root) for root in self.spec.roots)
+
+    # --- Events of the streams: peers.StreamListener ---
+
+    def peer_up(self, name: Name) -> None:
+        self.driver.submit(PeerUp(name))
+        self.state_view.touch()
+
+    def peer_down(self, name: Name, because: str) -> None:
+        self.driver.submit(PeerDown(name, because))
+        self.state_view.touch()
+
+    def heard(self, name: Name, advert: Advert) -> None:
+        self.driver.submit(Heard(name, advert))
+
+    def refused(self, because: str) -> None:
+        self.metrics.refused(because)
+
+    def _follow(self, agreed: Members) -> None:
+        """HAD names the members that the pool has agreed on."""
+        old, seats = self.driver.rules, agreed.seats
+        members = tuple([Name(daemon.name) for daemon in agreed.daemons])
+        if old.me not in members:  # This one was removed: it has no peers.
+            members, seats = (old.me,), (old.seat,)
+        self.book.move([daemon for daemon in agreed.daemons if daemon.name != old.me])
+        self.peers.follow(members)
+        if members != old.members:
+            self.note(f"the members are {' '.join(members)}")
+        if (members, seats) != (old.members, old.seats):
+            self.driver.rules = replace(old, members=members, seats=seats)
+            self.alone = members == (old.me,)
+            self.driver.submit(Reloaded())
+            self.setup.check_again()
+
+    def _peers(self) -> Sequence[PeerView]:
+        peers = self.peers
+        return [
+            PeerView(name, peers.trouble(name), peers.advert(name))
+            for name in self.driver.rules.peers
+        ]
+
+    # --- Logging ---
+
+    def note(self, text: str, *, warning: bool = False) -> None:
+        if warning:
+            self.log.warning(text)
+        else:
+            self.log.info(text)
+
+    def _warn(self, text: str) -> None:
+        self.note(text, warning=True)
+
+    def _log_command(self, text: str) -> None:
+        self.note(text)
+        self.local.tell(text, warning=False)
+
+    def _emit(self, effect: Emit) -> None:
+        fields = {"matter": effect.matter.value, "version": str(effect.version or "")}
+        if effect.warning:
+            self.log.warning(effect.because, **fields)
+        elif effect.matter in QUIET:
+            self.log.debug(effect.because, **fields)
+        else:
+            self.log.info(effect.because, **fields)
+        if effect.matter in FOR_HAD:
+            self.local.tell(effect.because, warning=effect.warning)
+
+    def _counts(self) -> pb.Counts:
+        metrics = self.metrics
+        return pb.Counts(
+            bytes_in=metrics.bytes_in,
+            bytes_out=metrics.bytes_out,
+            conflicts=metrics.conflicts,
+            asides=len(self.state_view.asides),
+            alarming_asides=metrics.alarming_asides,
+            refused=metrics.refusals,
+        )
+
+    # --- A reload: runtime.reload.Reloadable ---
+
+    def reload(self, operator: str) -> None:
+        """Start a reload; it logs its own result."""
+        self._reloads.ask(operator)
+
+    def reloading(self) -> None:
+        self._systemd.reloading()
+
+    def refuse_reload(self, outcome: Outcome) -> None:
+        self.metrics.reload_failed.set(1)
+        self.note(outcome.text, warning=True)
+        self._systemd.ready("replicating")
+
+    def adopt(self, found: FoundFiles, outcome: Outcome) -> Outcome:
+        config = found.merged
+        if found.pair is not None and self._prepared.tls is not None:
+            self._prepared.tls.renew(found.pair)
+        self.log.reopen(found.log, debug=config.log.debug)
+        self.config = config
+        rules = self.driver.rules  # HAD may have named other members than the file.
+        self.driver.rules = replace(rules_of(config), members=rules.members, seats=rules.seats)
+        self.store.keep = self.spec.keep
+        self.driver.submit(Reloaded())
+        self.setup.check_again()
+        waiting = tuple(str(one) for one in outcome.differences if one.change is Change.RESTART)
+        self.note(outcome.text, warning=bool(waiting))
+        self.metrics.reload_failed.set(0)
+        self._systemd.ready("replicating")
+        return replace(outcome, warnings=(*config.warnings, *waiting))
+
+    # --- HTTP ---
+
+    def _serve_http(self) -> None:
+        """Raises PortError."""
+        address = self.spec.http_address
+        if address is None:
+            return
+        now = asyncio.get_running_loop().time
+        view = HttpView(
+            leads=lambda: self.local.update.leads,
+            alive=lambda: now() - self._pulse_at < DEAD_AFTER,
+            ready=lambda: self.driver.replica.ready,
+            status=lambda: {"version": str(self.driver.replica.version or "")},
+            page=lambda: f"{self.driver.replica}\n",
+            metrics=self._metrics_text,
+        )
+        try:
+            self._http = HttpServer(address, view)
+        except OSError as error:
+            why = (error.strerror or str(error)).lower()
+            raise PortError(
+                f"REPLICATION_HTTP_ADDRESS: {address[0]}:{address[1]}: {why};"
+                " name another address, or off"
+            ) from None
+        if address[1] == 0:
+            self.note(f"HTTP on port {self._http.port}")
+
+    def _metrics_text(self) -> bytes:
+        metrics = self.metrics
+        metrics.asides.set(len(self.state_view.asides))
+        metrics.had_up.set(self.local.connected)
+        metrics.lines_dropped.labels("log").set(self.log.dropped)
+        if self._prepared.tls is not None:
+            metrics.certificate.set(self._prepared.tls.expires_at)
+        connected = {name: self.peers.connected(name) for name in self.driver.rules.peers}
+        return metrics.text(self.driver.replica, connected)

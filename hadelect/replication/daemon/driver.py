@@ -1,0 +1,600 @@
+"""Feeds events to the policy and carries out its effects, above all the work on files."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from tempfile import TemporaryFile
+from typing import IO, Any, Protocol, TypeVar
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication import effects
+from hadelect.core.replication.effects import Decided, carry_out
+from hadelect.core.replication.events import (
+    Accept,
+    AskRestore,
+    Event,
+    Failed,
+    Failure,
+    Fetched,
+    Fetching,
+    Found,
+    Installed,
+    Restored,
+    Saved,
+    Scanned,
+    Snapped,
+    TermOpened,
+    Tick,
+    Warned,
+)
+from hadelect.core.replication.records import Provenance
+from hadelect.core.replication.state import ReplicationRules
+from hadelect.core.versions import Lineage, Replica, continued
+from hadelect.core.vocabulary import Millis, Term, public_name
+from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.files.disk import (
+    EmptyStateError,
+    GoneError,
+    LockedError,
+    NoRoomToSaveError,
+    ParentReplacedError,
+    StoreError,
+    UnstableError,
+    Worker,
+    store_errors,
+)
+from hadelect.replication.files.manifest import Refused
+from hadelect.replication.metrics import Metrics
+from hadelect.replication.network.peers import Peers
+from hadelect.replication.network.transfer import Downloads, PeerError
+from hadelect.replication.store.json_files import NoteFile
+from hadelect.replication.store.snapshot import LineOf
+from hadelect.replication.store.version_store import Store
+from hadelect.replication.watching.file_watcher import SnapshotTrigger
+from hadelect.runtime.clock import boottime_ms
+
+# --- The loop: take an event, ask the policy, carry out its effects ---
+#
+# Nothing else touches the policy's state.
+#
+# Events are taken in the order they came; effects are carried out before the next event.
+
+
+class Core(Protocol):
+    """The policy, or a smaller one in a test."""
+
+    def boot(self, rules: ReplicationRules, found: Found, now: Millis, /) -> Decided: ...
+    def step(
+        self, rules: ReplicationRules, state: Any, event: Event, now: Millis, /
+    ) -> Decided: ...
+    def wake_at(self, rules: ReplicationRules, state: Any, /) -> Millis: ...
+    def lag_at(self, rules: ReplicationRules, state: Any, now: Millis, /) -> Millis: ...
+
+
+@frozen_struct
+class World:
+    """Everything the effects touch."""
+
+    files: "FileWork"
+    peers: Peers
+    local: LocalHad
+    note_file: NoteFile
+    emit: Callable[[effects.Emit], None]
+    late: Callable[[float], None]
+
+
+class Driver:
+    """Implements ReplicationEffectHandler. Create it inside a running event loop."""
+
+    def __init__(
+        self,
+        rules: ReplicationRules,
+        core: Core,
+        crashed: Callable[[], None],
+    ) -> None:
+        """`crashed` is called when a step or an effect raised: the end of this process."""
+        self.rules = rules
+        self._core = core
+        self._crashed = crashed
+        self._loop = asyncio.get_running_loop()
+        self._inbox: deque[Event] = deque()
+        self._busy = False
+        self._state: Any = None
+        self._world: World | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._commands: dict[int, asyncio.Future[effects.Answer]] = {}
+        self._next_command = 1
+        self._reported = Replica()
+
+    @property
+    def replica(self) -> Replica:
+        """The last report, with the current lag. Thread-safe."""
+        if self._state is None:
+            return self._reported
+        return replace(
+            self._reported, lag_ms=self._core.lag_at(self.rules, self._state, boottime_ms())
+        )
+
+    # --- Events ---
+
+    def boot(self, world: World, found: Found) -> None:
+        """Boot the policy, then handle the events that came before."""
+        self._world = world
+        with self._guard():
+            self._busy = True
+            decided = self._core.boot(self.rules, found, boottime_ms())
+            self._state = decided.state
+            carry_out(decided.effects, self)
+            self._busy = False
+        self._drain()
+
+    def submit(self, event: Event) -> None:
+        """Handle an event now, or right after the step that is running."""
+        self._inbox.append(event)
+        if not self._busy and self._world is not None:
+            self._drain()
+
+    async def ask(self, command: Callable[[int], Accept | AskRestore]) -> effects.Answer:
+        """An operator's command; returns when the policy has answered it."""
+        number = self._next_command
+        self._next_command += 1
+        answer: asyncio.Future[effects.Answer] = self._loop.create_future()
+        self._commands[number] = answer
+        self.submit(command(number))
+        try:
+            return await answer
+        finally:
+            self._commands.pop(number, None)
+
+    def _drain(self) -> None:
+        with self._guard():
+            self._busy = True
+            while self._inbox:
+                event = self._inbox.popleft()
+                decided = self._core.step(self.rules, self._state, event, boottime_ms())
+                self._state = decided.state
+                carry_out(decided.effects, self)
+            self._busy = False
+            self._arm()
+
+    @contextlib.contextmanager
+    def _guard(self) -> Iterator[None]:
+        sound = False
+        try:
+            yield
+            sound = True
+        finally:
+            if not sound:
+                self._crashed()
+
+    # --- The timer ---
+
+    def _arm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        wait = self._core.wake_at(self.rules, self._state) - boottime_ms()
+        due = self._loop.time() + max(0, wait) / 1000
+        self._timer = self._loop.call_at(due, self._wake, due)
+
+    def _wake(self, due: float) -> None:
+        self._timer = None
+        self._booted_world.late(self._loop.time() - due)
+        self.submit(Tick())
+
+    def close(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # --- Effects ---
+
+    @property
+    def _booted_world(self) -> World:
+        assert self._world is not None
+        return self._world
+
+    def begin(self, effect: effects.Work) -> None:
+        self._booted_world.files.begin(effect)
+
+    def cancel(self, effect: effects.Cancel) -> None:
+        self._booted_world.files.cancel(effect)
+
+    def announce(self, effect: effects.Announce) -> None:
+        self._booted_world.peers.announce(effect.to, effect.advert)
+
+    def report(self, effect: effects.Report) -> None:
+        self._reported = effect.replica
+        self._booted_world.local.report(effect.replica)
+
+    def errand_done(self, effect: effects.ErrandDone) -> None:
+        self._booted_world.local.errand_done(effect)
+
+    def waive(self, _: effects.Waive) -> None:
+        self._booted_world.files.waive()
+
+    def answer(self, effect: effects.Answer) -> None:
+        waiting = self._commands.get(effect.id)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(effect)
+
+    def persist(self, effect: effects.Persist) -> None:
+        self._booted_world.files.persist(effect.provenance)
+
+    def note(self, effect: effects.Note) -> None:
+        self._booted_world.note_file.keep(effect)
+
+    def emit(self, effect: effects.Emit) -> None:
+        self._booted_world.emit(effect)
+
+
+# --- REPLICATION_SNAPSHOT_COMMAND: the scheduler writes out its state before a snapshot ---
+#
+# It runs only while the scheduler may run, and for at most COMMAND_TIMEOUT; then its process
+# group is killed. Any exit code but 0 postpones the snapshot, while the scheduler may run.
+
+COMMAND_TIMEOUT = 60.0  # Seconds.
+POLL_SECONDS = 0.1  # Seconds between two checks whether the scheduler may still run.
+KILL_LIMIT = 5.0  # Seconds to wait for a killed command.
+MAX_OUTPUT = 300  # Characters of its output that are reported.
+
+
+class CommandFailed(Exception):
+    """The command did not exit with 0."""
+
+
+class SnapshotCommand:
+    def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
+        """`wanted`: whether the scheduler may run; otherwise the command has no purpose."""
+        self._argv = argv
+        self._wanted = wanted
+
+    async def run(self, term: Term) -> None:
+        """Raises CommandFailed."""
+        argv = self._argv()
+        if not argv or not self._wanted():
+            return
+        with TemporaryFile() as output:  # No pipe: a leftover process could keep that open.
+            await self._run(argv, term, output)
+
+    async def _run(self, argv: Sequence[str], term: Term, output: IO[bytes]) -> None:
+        name = f"REPLICATION_SNAPSHOT_COMMAND ({argv[0]})"
+        environ = {**os.environ, "HADELECT_TERM": str(term)}
+        environ.pop("NOTIFY_SOCKET", None)
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *argv,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=asyncio.subprocess.STDOUT,
+                env=environ,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise CommandFailed(f"{name} cannot be run: {error.strerror}") from None
+        try:
+            async with asyncio.timeout(COMMAND_TIMEOUT):
+                await self._wait_for(process)
+        except TimeoutError:
+            raise CommandFailed(f"{name} did not end within {COMMAND_TIMEOUT:g} s") from None
+        finally:
+            with contextlib.suppress(ProcessLookupError, PermissionError):  # Such as sudo's.
+                os.killpg(process.pid, signal.SIGKILL)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(KILL_LIMIT):
+                    await process.wait()
+        if process.returncode and self._wanted():
+            output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
+            tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
+            raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
+
+    async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
+        """Return early if the scheduler may no longer run: a stop must not wait for this."""
+        while self._wanted():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(POLL_SECONDS):
+                    await process.wait()
+                    return
+
+
+# --- Between two pieces of work: the shadow catches up with the live files ---
+#
+# In short pieces, so that other work on the store waits for one of them at most.
+
+SURVEY_SECONDS = 300.0  # Between two scans of the whole shadow.
+IDLE_SECONDS = 0.5  # Without work: a long scan will hardly delay any.
+
+
+class CatchUpTask:
+    def __init__(self, store: Store, worker: Worker, warn: Callable[[str], None]) -> None:
+        self._store = store
+        self._worker = worker
+        self._warn = warn
+        self._wanted = asyncio.Event()
+
+    def wake(self) -> None:
+        """Call after any work on the files."""
+        self._wanted.set()
+
+    async def run(self) -> None:
+        """Never returns."""
+        survey_at = time.monotonic() + SURVEY_SECONDS
+        while True:
+            self._wanted.clear()
+            await self._try(self._store.catch_up)
+            is_due = time.monotonic() >= survey_at
+            if is_due or not await self._is_woken(IDLE_SECONDS):
+                await self._try(partial(self._store.scan_ahead, again=is_due))
+                survey_at = time.monotonic() + SURVEY_SECONDS if is_due else survey_at
+                await self._is_woken(survey_at - time.monotonic())
+
+    async def _is_woken(self, seconds: float) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._wanted.wait()
+        return self._wanted.is_set()
+
+    async def _try(self, piece: Callable[[], bool | None]) -> None:
+        """Repeat it while it returns True."""
+        try:
+            with store_errors("the shadow of STATE_FILE"):
+                while await self._worker.do(piece):
+                    pass
+        except StoreError as error:
+            self._warn(f"the last version is in the live files only: {error}")
+
+
+# --- The work that the policy asks for: one piece at a time, each answered exactly once ---
+#
+# 1. Every error is answered as a Failure, with its cause as text.
+# 2. Only a transfer can be cancelled. Other work is finished once it has begun, so an answer
+#    always matches the disk.
+
+Result = TypeVar("Result")
+PROGRESS_SECONDS = 1.0
+
+FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
+    (UnstableError, Failure.UNSTABLE),
+    (EmptyStateError, Failure.EMPTY),
+    (LockedError, Failure.LOCKED),
+    (GoneError, Failure.GONE),
+    (NoRoomToSaveError, Failure.NO_ROOM_TO_SAVE),
+    (PeerError, Failure.PEER),
+    (Refused, Failure.PEER),
+    (CommandFailed, Failure.UNSTABLE),
+    (StoreError, Failure.DISK),
+)
+
+
+@frozen_struct
+class FileTools:
+    """The dependencies of FileWork."""
+
+    store: Store
+    worker: Worker
+    trigger: SnapshotTrigger
+    downloads: Downloads
+    command: SnapshotCommand
+    metrics: Metrics
+    done: Callable[[], None]  # Called after each piece of work.
+    warn: Callable[[str], None]
+    restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
+
+
+class FileWork:
+    """Create it inside a running event loop."""
+
+    def __init__(
+        self, tools: FileTools, submit: Callable[[Event], None], crashed: Callable[[], None]
+    ) -> None:
+        self._tools = tools
+        self._submit = submit
+        self._crashed = crashed
+        self._running: dict[int, asyncio.Task[None]] = {}
+        self._warnings: tuple[str, ...] = ()
+        self._not_copied: tuple[str, ...] = ()
+
+    # --- Called by the driver ---
+
+    def begin(self, effect: effects.Work) -> None:
+        task = asyncio.get_running_loop().create_task(self._guarded(effect))
+        self._running[effect.id] = task
+
+    def cancel(self, effect: effects.Cancel) -> None:
+        """Cancel a transfer, but after its first step: an unstarted task would not answer."""
+        if task := self._running.get(effect.id):
+            asyncio.get_running_loop().call_soon(task.cancel)
+
+    def persist(self, record: Provenance) -> None:
+        """The store's thread does one thing after the other, so no later work overtakes this."""
+        tools, loop = self._tools, asyncio.get_running_loop()
+
+        def write() -> None:
+            try:
+                tools.store.persist(record)
+            except StoreError as error:
+                loop.call_soon_threadsafe(tools.warn, str(error))
+
+        tools.worker.begin(write)
+
+    def waive(self) -> None:
+        """Blocks, because the start is allowed right afterwards."""
+        try:
+            self._tools.store.expected_files.waive()
+        except OSError as error:
+            self._tools.warn(f"a start without state cannot be allowed: {error}; make it writable")
+
+    async def _guarded(self, effect: effects.Work) -> None:
+        try:
+            event = await self._answer(effect)
+        except asyncio.CancelledError:
+            event = Failed(effect.id, Failure.CANCELLED, "cancelled")
+        except BaseException:
+            self._crashed()
+            raise
+        finally:
+            self._running.pop(effect.id, None)
+        self._submit(event)
+        self._tools.done()
+
+    async def _answer(self, effect: effects.Work) -> Event:
+        began = asyncio.get_running_loop().time()
+        work, result = public_name(type(effect)).lower(), "ok"
+        try:
+            with store_errors("STATE_FILE"):
+                return await self._work(effect)
+        except tuple(kind for kind, _ in FAILURES) as error:
+            failure = next(found for kind, found in FAILURES if isinstance(error, kind))
+            if isinstance(error, ParentReplacedError):
+                self._tools.restart()
+            result = failure.value
+            return Failed(effect.id, failure, str(error))
+        finally:
+            seconds = asyncio.get_running_loop().time() - began
+            self._tools.metrics.worked(work, result, seconds)
+
+    def _work(self, effect: effects.Work) -> Awaitable[Event]:
+        match effect:
+            case effects.Scan():
+                return self._look(effect)
+            case effects.OpenTerm():
+                return self._mark(effect)
+            case effects.Snapshot():
+                return self._snapshot(effect)
+            case effects.Fetch():
+                return self._fetch(effect)
+            case effects.Install():
+                return self._install(effect)
+            case effects.Restore():
+                return self._restore(effect)
+
+    # --- Pieces of work ---
+
+    async def _look(self, effect: effects.Scan) -> Event:
+        store = self._tools.store
+        self._tools.trigger.begin()
+
+        def look() -> Scanned:
+            in_use, found = store.is_in_use(), store.look(exact=effect.exact)
+            in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
+            missing = found.missing or ("all that the state held is gone" if found.empty else "")
+            changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
+            changed_ms = Millis(round(changed * 1000))
+            return Scanned(
+                effect.id, found.dirty, missing, in_use, found.other_directory, changed_ms
+            )
+
+        looked = await self._tools.worker.do(look)
+        self._warn(store.warnings)
+        return looked
+
+    async def _mark(self, effect: effects.OpenTerm) -> Event:
+        line_of = self._next(effect)
+        marked = await self._tools.worker.do(lambda: self._tools.store.mark(line_of))
+        return TermOpened(effect.id, marked)
+
+    async def _snapshot(self, effect: effects.Snapshot) -> Event:
+        tools = self._tools
+        await tools.command.run(effect.term)
+        tools.trigger.begin()
+        began = asyncio.get_running_loop().time()
+
+        def snapshot() -> tuple[bool, Lineage | None]:
+            in_use = tools.store.is_in_use()
+            if effect.last and not in_use:
+                return in_use, tools.store.last_snapshot(self._next(effect), unsaved=effect.unsaved)
+            return in_use, tools.store.snapshot(
+                self._next(effect),
+                exact=effect.full,
+                accept_empty=effect.empty,
+                gap=effect.gap,
+                unsaved=effect.unsaved,
+            )
+
+        try:
+            in_use, line = await tools.worker.do(snapshot)
+        finally:
+            if not effect.full:  # Full snapshots are rare and need no pause.
+                tools.trigger.cost(asyncio.get_running_loop().time() - began)
+        self._warn(tools.store.warnings)
+        self._show_not_copied(tools.store.not_copied)
+        return Snapped(effect.id, line, in_use, self._saved())
+
+    async def _fetch(self, effect: effects.Fetch) -> Event:
+        ticker = asyncio.create_task(self._report_progress())
+        try:
+            await self._tools.downloads.fetch(effect.source, effect.line)
+        except asyncio.CancelledError:
+            if self._tools.store.received != effect.line:
+                raise  # Otherwise it was already complete.
+        finally:
+            ticker.cancel()
+            self._report_rot()
+        return Fetched(effect.id)
+
+    async def _report_progress(self) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_SECONDS)
+            if progress := self._tools.downloads.progress:
+                self._submit(Fetching(progress.percent))
+
+    async def _install(self, effect: effects.Install) -> Event:
+        store = self._tools.store
+
+        def install() -> None:
+            store.install(effect.line, effect.save_live, effect.save_held, unsaved=effect.unsaved)
+
+        await self._switch(install)
+        self._show_not_copied(())
+        return Installed(effect.id, self._saved())
+
+    async def _restore(self, effect: effects.Restore) -> Event:
+        store, source = self._tools.store, effect.source
+
+        def restore() -> Lineage:
+            if source is None:
+                return store.adopt(self._next(effect), unsaved=effect.unsaved)
+            return store.restore(source, self._next(effect), unsaved=effect.unsaved)
+
+        line = await self._switch(restore)
+        return Restored(effect.id, line, self._saved())
+
+    async def _switch(self, work: Callable[[], Result]) -> Result:
+        self._tools.trigger.begin()
+        result = await self._tools.worker.do(work)
+        if lost := self._tools.store.just_lost:
+            self._tools.warn(lost)
+        return result
+
+    def _saved(self) -> tuple[Saved, ...]:
+        copies = self._tools.store.just_saved
+        for _ in copies:
+            self._tools.metrics.kept_aside()
+        return tuple([Saved(copy.name, copy.because, copy.alarms) for copy in copies])
+
+    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
+        number = self._tools.store.number
+        return lambda digest: continued(effect.onto, effect.term, digest, number)
+
+    def _report_rot(self) -> None:
+        for path in self._tools.store.rotten():
+            self._tools.metrics.refused("rot")
+            self._tools.warn(
+                f"the copy of {path} was damaged and is repaired; check the kernel's log and disks"
+            )
+
+    def _show_not_copied(self, texts: tuple[str, ...]) -> None:
+        """A failover would lose these entries, whatever the lag says."""
+        if texts != self._not_copied:
+            self._not_copied = texts
+            self._submit(Warned("files", texts))
+
+    def _warn(self, warnings: tuple[str, ...]) -> None:
+        """Warn once of each socket or device that is not replicated."""
+        for text in warnings:
+            if text not in self._warnings:
+                self._tools.warn(text)
+        self._warnings = warnings

@@ -1,0 +1,261 @@
+"""The connection with the HAD of this member: one stream over the Unix socket, opened by HAD.
+
+1. HAD gets a message at least every second; after three without one it counts us as dead.
+2. A new stream replaces the old one: HAD was restarted.
+3. The last report is repeated on every new stream; answers go to the stream that asked.
+4. Messages for operators wait until a HAD is connected.
+"""
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import grpc
+
+from hadelect.core.replication import effects
+from hadelect.core.replication.events import Event, Flush, HadGone, LeaderUpdate, Prepare, Unwanted
+from hadelect.core.versions import Replica
+from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.network.wire import PROTOCOL, Members, parsed, take_daemons
+from hadelect.replication.store.json_files import UnsentMessages
+from hadelect.runtime.net.transport import STREAM_ERRORS
+from hadelect.runtime.net.wire import (
+    MAX_NUMBER,
+    MAX_WORDS,
+    ProtocolError,
+    bounded,
+    put_replica,
+    take_version,
+    text,
+)
+
+HEARTBEAT_SECONDS = 0.8  # The longest time between two messages to HAD.
+LAST_WRITE_SECONDS = 0.3
+MAX_WAITING = 200  # With more unread messages, HAD's stream is ended.
+
+
+class LocalHad:
+    """Create it inside a running event loop."""
+
+    def __init__(
+        self,
+        pool: str,
+        me: Name,
+        submit: Callable[[Event], None],
+        counts: Callable[[], pb.Counts],
+        unsent: UnsentMessages,
+    ) -> None:
+        self._pool = pool
+        self._me = me
+        self._submit = submit
+        self._counts = counts
+        self._unsent = unsent
+        self._current: HadStream | None = None
+        self._replica: Replica | None = None
+        self.update = LeaderUpdate(None)
+        self._flushing = False
+        self.note: Callable[[str], None] = lambda _: None
+        self.compare: Callable[[Callable[[], None]], None] = lambda answer: answer()
+        self.follow_members: Callable[[Members], None] = lambda _: None
+
+    @property
+    def connected(self) -> bool:
+        return self._current is not None
+
+    @property
+    def controllee_may_run(self) -> bool:
+        """It was started under this leadership, and HAD has not reported its end."""
+        return self.update.leads and self.update.started and not self._flushing
+
+    # --- Messages to HAD ---
+
+    def report(self, replica: Replica) -> None:
+        self._replica = replica
+        if self._current is not None:
+            self._current.report(replica)
+
+    def errand_done(self, effect: effects.ErrandDone) -> None:
+        because = effect.because[:MAX_WORDS]
+        if effect.ok:
+            self._send(pb.ToHad(done=pb.Done(id=effect.id, because=because)))
+        else:
+            self._send(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
+
+    def tell(self, because: str, *, warning: bool) -> None:
+        """Send a line for HAD's log and history, now or when a HAD connects."""
+        if self._current is None:
+            self._unsent.keep(because, warning=warning)
+        self._send(pb.ToHad(said=pb.Said(because=because[:MAX_WORDS], warning=warning)))
+
+    def _send(self, message: pb.ToHad) -> None:
+        if self._current is not None:
+            self._current.send(message)
+
+    def close(self) -> None:
+        if self._current is not None:
+            self._current.end()
+
+    # --- The stream ---
+
+    async def follow(self, _requests: Any, context: Any) -> None:
+        """The Follow call; its messages are bytes."""
+        if not str(context.peer()).startswith("unix:"):
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, "by the Unix socket only")
+        stream = HadStream(context, self._counts)
+        before, self._current = self._current, stream
+        if before is not None:
+            before.end()
+            self._on_disconnect()
+        self.note("the HAD of this member is connected")
+        if self._replica is not None:
+            stream.report(self._replica)
+        why = "it ended the stream"
+        try:
+            await stream.run(partial(self._on_message, stream))
+        except ProtocolError as error:
+            why = str(error)
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
+        finally:
+            if self._current is stream:
+                self._current = None
+                self.note(f"the HAD of this member is not connected: {why}")
+                self._on_disconnect()
+
+    def _on_disconnect(self) -> None:
+        """A new stream may be another HAD's, which numbers its requests from 1 again."""
+        self.update, self._flushing = LeaderUpdate(None), False
+        self._submit(HadGone())
+
+    def _on_message(self, stream: "HadStream", data: bytes) -> None:
+        """Raises ProtocolError."""
+        message = parsed(pb.FromHad, data)
+        if message.protocol != PROTOCOL:
+            raise ProtocolError(f"protocol {message.protocol}, we speak {PROTOCOL}: restart both")
+        if message.pool != self._pool or message.member != self._me:
+            raise ProtocolError(
+                f"this is the replication daemon of {self._me} in pool {self._pool}, not of"
+                f" {message.member[:255]!r} in {message.pool[:255]!r}"
+            )
+        for because, warning in self._unsent.take():
+            self.tell(because, warning=warning)
+        if message.HasField("daemons"):
+            self.follow_members(take_daemons(message.daemons))
+        if message.HasField("compare"):
+            done = pb.ToHad(done=pb.Done(id=message.compare.id))
+            self.compare(partial(stream.send, done))
+        event = event_of(message)
+        if event is None:
+            return  # Not for the policy, or a message of a later release.
+        if isinstance(event, LeaderUpdate):
+            self.update = event
+            self._flushing = self._flushing and event.leads
+        if isinstance(event, Flush):
+            self._flushing = True
+        self._submit(event)
+
+
+def event_of(message: pb.FromHad) -> Event | None:
+    """None if the message is unknown or no event. Raises ProtocolError."""
+
+    def number(value: int, what: str) -> int:
+        return bounded(value, what, MAX_NUMBER)
+
+    match message.WhichOneof("message"):
+        case "told":
+            update = message.told
+            leader = Name(text(update.leader, "leader")) if update.leader else None
+            term = Term(number(update.term, "term"))
+            since = Millis(number(update.since, "since")) if update.since else None
+            return LeaderUpdate(
+                leader, term, update.leads, update.started, update.stopped, since, update.leaving
+            )
+        case "prepare":
+            ask = message.prepare
+            known = take_version(ask.known) if ask.HasField("known") else None
+            term, after = Term(number(ask.term, "term")), Term(number(ask.after, "after"))
+            return Prepare(number(ask.id, "id"), term, known, after)
+        case "flush":
+            flush = message.flush
+            successor = Name(text(flush.successor, "successor")) if flush.successor else None
+            return Flush(number(flush.id, "id"), Term(number(flush.term, "term")), successor)
+        case "cancel":
+            return Unwanted(number(message.cancel.id, "id"))
+    return None
+
+
+class HadStream:
+    """One stream of HAD's."""
+
+    def __init__(self, stream: Any, counts: Callable[[], pb.Counts]) -> None:
+        self._stream = stream
+        self._counts = counts
+        self._waiting: deque[pb.ToHad] = deque()
+        self._replica: Replica | None = None
+        self._wanted = asyncio.Event()
+        self._ended = asyncio.Event()
+
+    def report(self, replica: Replica) -> None:
+        """A newer one replaces one that still waits."""
+        self._replica = replica
+        self._wanted.set()
+
+    def send(self, message: pb.ToHad) -> None:
+        self._waiting.append(message)
+        self._wanted.set()
+        if len(self._waiting) > MAX_WAITING:
+            self.end()
+
+    def end(self) -> None:
+        self._ended.set()
+
+    async def run(self, take: Callable[[bytes], None]) -> None:
+        """Read and write until either side ends the stream. Raises ProtocolError."""
+        loop = asyncio.get_running_loop()
+        ended = loop.create_task(self._ended.wait())
+        reader = loop.create_task(self._read_all(take))
+        writer = loop.create_task(self._write_all())
+        tasks = (ended, reader, writer)
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:  # Let a write finish: after a cancelled one, the call's status cannot be sent.
+            self._ended.set()
+            self._wanted.set()
+            await asyncio.wait((writer,), timeout=LAST_WRITE_SECONDS)
+            for task in tasks:
+                task.cancel()
+            outcomes = await asyncio.gather(*tasks, return_exceptions=True)
+        for outcome in outcomes:
+            if isinstance(outcome, Exception) and not isinstance(outcome, STREAM_ERRORS):
+                raise outcome
+
+    async def _read_all(self, take: Callable[[bytes], None]) -> None:
+        while True:
+            data = await self._stream.read()
+            if not isinstance(data, bytes) or self._ended.is_set():
+                return
+            take(data)
+
+    async def _write_all(self) -> None:
+        loop = asyncio.get_running_loop()
+        counts_at = loop.time() + HEARTBEAT_SECONDS
+        while not self._ended.is_set():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(HEARTBEAT_SECONDS):
+                    await self._wanted.wait()
+            if loop.time() >= counts_at:  # Even if other messages keep the stream busy.
+                counts_at = loop.time() + HEARTBEAT_SECONDS
+                await self._write(pb.ToHad(counts=self._counts()))
+            self._wanted.clear()
+            # A report must arrive before the answer that depends on it.
+            replica, self._replica = self._replica, None
+            if replica is not None:
+                await self._write(pb.ToHad(replica=put_replica(replica)))
+            while self._waiting:
+                await self._write(self._waiting.popleft())
+
+    async def _write(self, message: pb.ToHad) -> None:
+        await self._stream.write(message.SerializeToString())

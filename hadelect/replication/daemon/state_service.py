@@ -1,0 +1,372 @@
+"""The State service behind `hadelect state`, on the Unix socket only."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Callable, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import grpc
+
+from hadelect.config.errors import printable
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.events import Accept, Advert, AskRestore
+from hadelect.core.versions import Replica, Version
+from hadelect.core.vocabulary import Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import StateServicer
+from hadelect.replication.daemon.driver import Driver
+from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.files.disk import StoreError, Worker, store_errors
+from hadelect.replication.files.manifest import EntryChange
+from hadelect.replication.network.transfer import Downloads, next_batch
+from hadelect.replication.network.wire import weight
+from hadelect.replication.store.saved_copies import SavedCopy
+from hadelect.replication.store.version_store import KeptVersion, Store
+from hadelect.runtime.net.wire import put_replica, put_version
+
+# --- A cached view for operators, refreshed on every change ---
+#
+# A query never waits for the store's thread, which may be busy with a long piece of work.
+
+
+@frozen_struct
+class PeerView:
+    name: Name
+    trouble: str  # "": connected.
+    advert: Advert | None
+
+
+@frozen_struct
+class StateSources:
+    """The sources of the view."""
+
+    pool: str
+    me: Name
+    roots: Sequence[Path]
+    store: Store
+    worker: Worker
+    local: LocalHad
+    downloads: Downloads
+    replica: Callable[[], Replica]
+    peers: Callable[[], Sequence[PeerView]]
+    # Takes all warnings about the store, when they change.
+    alarm: Callable[[tuple[str, ...]], None]
+
+
+class StateView:
+    """Create it inside a running event loop."""
+
+    def __init__(self, sources: StateSources) -> None:
+        self._sources = sources
+        self._versions: Sequence[KeptVersion] = ()
+        self.asides: Sequence[SavedCopy] = ()
+        self.warnings: tuple[str, ...] = ()
+        self._alarms: tuple[str, ...] = ()
+        self._looking: asyncio.Task[None] | None = None
+        self._again = False
+        self._closed = False
+        self._changed = asyncio.Event()
+
+    def refresh(self) -> None:
+        """Read the store again, in the background."""
+        if self._closed:
+            return
+        self._again = True
+        if self._looking is None or self._looking.done():
+            self._looking = asyncio.get_running_loop().create_task(self._look())
+
+    def close(self) -> None:
+        """Stop reading the store."""
+        self._closed = True
+        if self._looking is not None:
+            self._looking.cancel()
+
+    async def refreshed(self) -> None:
+        self.refresh()
+        assert self._looking is not None
+        await asyncio.shield(self._looking)
+
+    async def _look(self) -> None:
+        store = self._sources.store
+        while self._again:
+            self._again = False
+            try:
+                with store_errors("the store"):
+                    found = await self._sources.worker.do(
+                        lambda: (store.versions(), store.saved_copies())
+                    )
+            except StoreError as error:
+                self.warnings = (str(error),)
+                continue
+            versions, self.asides = found
+            # A repair stores its version a second time.
+            self._versions = list({kept.line.version: kept for kept in versions}.values())
+            self.warnings = store.warnings
+            self._raise_alarms()
+        self.touch()
+
+    def _raise_alarms(self) -> None:
+        sources = self._sources
+        alarms = [saved_copy_warning(copy) for copy in self.asides if copy.alarms]
+        if sources.store.provenance_file.is_away_from_home:
+            alarms.insert(0, directory_warning(sources.roots))
+        if tuple(alarms) != self._alarms:
+            self._alarms = tuple(alarms)
+            sources.alarm(self._alarms)
+
+    def touch(self) -> None:
+        """Wake the followers: the view has changed."""
+        changed, self._changed = self._changed, asyncio.Event()
+        changed.set()
+
+    async def change(self, seconds: float) -> None:
+        """Wait for the next change, at most `seconds`."""
+        try:
+            async with asyncio.timeout(seconds):
+                await self._changed.wait()
+        except TimeoutError:
+            return
+
+    # --- The reply ---
+
+    def reply(self) -> pb.StateReply:
+        sources = self._sources
+        update = sources.local.update
+        reply = pb.StateReply(
+            pool=sources.pool,
+            member=sources.me,
+            leader=update.leader or "",
+            term=update.term,
+            leads=update.leads,
+            roots=[str(root) for root in sources.roots],
+            replica=put_replica(sources.replica()),
+            versions=[put_kept(version) for version in self._versions],
+            asides=[put_aside(one) for one in self.asides],
+            peers=[put_peer(view) for view in sources.peers()],
+            warnings=self._warnings(),
+        )
+        running = sources.downloads.progress
+        if running is not None:
+            seconds = asyncio.get_running_loop().time() - running.began
+            version = put_version(running.version)
+            shown = pb.Progress(
+                version=version, bytes=running.got, of_bytes=running.of, seconds=seconds
+            )
+            setattr(shown, "from", running.source)
+            reply.progress.CopyFrom(shown)
+        return reply
+
+    def _warnings(self) -> list[str]:
+        absent = "the HAD of this member is not connected: is `hadelect had` running?"
+        return [*self.warnings, *([] if self._sources.local.connected else [absent])]
+
+
+def saved_copy_warning(copy: SavedCopy) -> str:
+    return (
+        f"saved copy {copy.name} may hold what the state has lost ({copy.because}). To bring it"
+        f" back, stop all HADs and run `hadelect state restore {copy.name} --reason WHY` on this"
+        f" member; `hadelect state forget {copy.name}` there deletes it and ends this warning"
+    )
+
+
+def directory_warning(roots: Sequence[Path]) -> str:
+    above = ", ".join(dict.fromkeys(str(root.parent) for root in roots))
+    return (
+        f"{above} is another directory than before: mount the disk of the state, or run"
+        " `hadelect state accept --accept-directory --reason WHY` on this member"
+    )
+
+
+def put_kept(version: KeptVersion) -> pb.KeptVersion:
+    return pb.KeptVersion(
+        version=put_version(version.line.version),
+        taken_at=utc_text(version.taken_at),
+        entries=version.entries,
+        bytes=version.size,
+        installed=version.live,
+    )
+
+
+def put_aside(one: SavedCopy) -> pb.KeptAside:
+    return pb.KeptAside(
+        name=one.name,
+        path=str(one.path),
+        because=one.because,
+        taken_at=utc_text(one.taken_at),
+        concern=one.concern.value,
+    )
+
+
+def put_peer(view: PeerView) -> pb.PeerState:
+    advert = view.advert
+    replica = Replica()
+    if advert is not None:
+        version = advert.line.version if advert.line else None
+        replica = Replica(version, advert.known, lag_ms=advert.lag_ms)
+    return pb.PeerState(
+        member=view.name,
+        reachable=not view.trouble,
+        replica=put_replica(replica),
+        trouble=view.trouble,
+    )
+
+
+def utc_text(seconds: float) -> str:
+    """UTC, for people."""
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+# --- Queries and commands ---
+#
+# Anyone who may write to the socket may give commands. Each is logged with author and reason.
+
+FOLLOW_SECONDS = 1.0  # Between two replies to a follower, at the longest …
+REST_SECONDS = 0.2  # … and at the shortest.
+PAGE_BYTES = 256 * 1024
+VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
+
+
+class StateService(StateServicer):
+    def __init__(
+        self, driver: Driver, view: StateView, sources: StateSources, log: Callable[[str], None]
+    ) -> None:
+        self._driver = driver
+        self._view = view
+        self._store = sources.store
+        self._worker = sources.worker
+        self._roots = sources.roots
+        self._log = log
+
+    # --- Queries ---
+
+    async def List(self, request: pb.StateRequest, context: Any) -> pb.StateReply:  # noqa: N802
+        await _require_socket(context)
+        return self._view.reply()
+
+    async def Follow(  # noqa: N802
+        self, request: pb.StateRequest, context: Any
+    ) -> AsyncIterator[pb.StateReply]:
+        await _require_socket(context)
+        while True:
+            yield self._view.reply()
+            await asyncio.sleep(REST_SECONDS)
+            await self._view.change(FOLLOW_SECONDS)
+
+    async def Show(  # noqa: N802
+        self, request: pb.ShowRequest, context: Any
+    ) -> AsyncIterator[pb.ShowReply]:
+        await _require_socket(context)
+        try:
+            version = await self._version(request.version)
+            entries = await self._worker.do(lambda: self._store.entries(version))
+            while batch := await self._worker.do(lambda: next_batch(entries, PAGE_BYTES, weight)):
+                yield pb.ShowReply(entries=[self._entry(change) for change in batch])
+        except StoreError as error:
+            await context.abort(grpc.StatusCode.NOT_FOUND, str(error))
+
+    def _entry(self, change: EntryChange) -> pb.ShownEntry:
+        return pb.ShownEntry(
+            root=str(self._roots[change.root]),
+            path=change.path,
+            kind=change.kind.name.lower(),
+            mode=change.mode,
+            uid=change.uid,
+            gid=change.gid,
+            size=change.size,
+            target=change.target,
+        )
+
+    # --- Commands ---
+
+    async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        if not request.reason.strip():
+            return pb.OrderReply(ok=False, text="say --reason why")
+        try:
+            source = await self._worker.do(lambda: self._store.source_named(request.version))
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        return await self._restore(source, reason(request.reason, request.operator))
+
+    async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        if not request.reason.strip():
+            return pb.OrderReply(ok=False, text="say --reason why")
+        return await self._restore(None, reason(request.reason, request.operator))
+
+    async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
+        answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
+        await self._view.refreshed()
+        return pb.OrderReply(ok=answer.ok, text=answer.text)
+
+    async def Accept(self, request: pb.AcceptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        what = request.what
+        loss, empty = what == pb.ACCEPTANCE_LOSS, what == pb.ACCEPTANCE_EMPTY_STATE
+        unsaved, directory = what == pb.ACCEPTANCE_UNSAVED, what == pb.ACCEPTANCE_DIRECTORY
+        if not request.reason.strip() or not (loss or empty or unsaved or directory):
+            return pb.OrderReply(ok=False, text="say what is accepted, and --reason why")
+        because = reason(request.reason, request.operator)
+        if directory:
+            return await self._accept_directory(because)
+        answer = await self._driver.ask(
+            lambda number: Accept(number, because, loss, empty, unsaved)
+        )
+        return pb.OrderReply(ok=answer.ok, text=answer.text)
+
+    async def _accept_directory(self, because: str) -> pb.OrderReply:
+        try:
+            with store_errors("the provenance of STATE_FILE"):
+                await self._worker.do(self._store.provenance_file.accept_directory)
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        text = f"the state belongs in the directory where it is now: {because}"
+        self._log(text)
+        await self._view.refreshed()
+        return pb.OrderReply(ok=True, text=text)
+
+    async def Save(self, request: pb.SaveRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        because = reason("saved before a drill", request.operator)
+        try:
+            copy = await self._worker.do(lambda: self._store.save_for_drill(because))
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        await self._view.refreshed()
+        text = f"the state is saved as {copy.name}" if copy else "there is no state to save yet"
+        return pb.OrderReply(ok=True, text=text)
+
+    async def Forget(self, request: pb.ForgetRequest, context: Any) -> pb.OrderReply:  # noqa: N802
+        await _require_socket(context)
+        try:
+            await self._worker.do(lambda: self._store.forget(request.aside))
+        except StoreError as error:
+            return pb.OrderReply(ok=False, text=str(error))
+        because = reason(request.reason, request.operator)
+        self._log(f"the saved copy {printable(request.aside)} is deleted: {because}")
+        await self._view.refreshed()
+        return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
+
+    async def _version(self, text: str) -> Version:
+        """Raises StoreError."""
+        place = VERSION_NAME.fullmatch(text)
+        versions = await self._worker.do(self._store.versions)
+        for kept in versions:
+            version = kept.line.version
+            if place and version.place == (int(place[1]), int(place[2])):
+                return version
+        names = ", ".join(str(kept.line.version) for kept in versions) or "none"
+        raise StoreError(f"{printable(text[:100])} is not kept here; there is: {names}")
+
+
+def reason(text: str, operator: str) -> str:
+    why = printable(text[:1000].strip()) or "no reason given"
+    return f"{why} ({printable(operator[:100]) or 'somebody'})"
+
+
+async def _require_socket(context: Any) -> None:
+    if not str(context.peer()).startswith("unix:"):
+        why = "commands are accepted on the Unix socket only (HAD_STATE_DIR/replication.sock)"
+        await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)

@@ -1,0 +1,858 @@
+"""The catalog: the versions of this member and their entries (SQLite).
+
+Versions have ascending local numbers. A row describes an entry, or 1024 blocks of a file. It is
+valid from version `born` up to, not including, version `died`. So a new version touches only the
+rows that changed, and two versions can be compared by their numbers alone.
+
+1. A committed transaction is on disk (synchronous=FULL); any other leaves no trace.
+2. A row can die only in the newest version (`head`).
+"""
+
+import json
+import secrets
+import sqlite3
+import time
+from array import array
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.versions import Break, Lineage, TermEnd, Version, break_cause
+from hadelect.core.vocabulary import Term
+from hadelect.replication.files import disk
+from hadelect.replication.files.disk import GoneError, NewerError, StoreError
+from hadelect.replication.files.manifest import (
+    BUCKETS,
+    DIGEST,
+    SUM,
+    EntryChange,
+    Kind,
+    Refused,
+    blocks_of,
+    bucket_digest,
+    bucket_of,
+    digest_of,
+    header_hash,
+    version_digest,
+)
+
+ALIVE = 1 << 62  # `died` of a row that is still valid.
+DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
+NOTHING = 0  # The number of the version in which there is no entry at all.
+# Of the catalog, its packs and the digests in it (manifest.py). A change of any of them takes the
+# next number, a migration from the last one in `_open`, a sample in tests/formats and a line in
+# docs/reference/compatibility.md. `state.format` keeps its place: every release looks there.
+FORMAT = 3
+
+EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
+
+_SCHEMA = f"""
+CREATE TABLE state(format, roots, live, side0, side1, switching, catching_up, seed);
+CREATE TABLE versions(
+    id INTEGER PRIMARY KEY AUTOINCREMENT, term, sequence, digest, ends, taken_at, entries, size,
+    buckets, complete, store, last_break);
+CREATE TABLE entries(
+    id INTEGER PRIMARY KEY, root INTEGER, path BLOB, parent BLOB, kind, mode, uid, gid, size,
+    mtime_ns, target BLOB, bucket, digest BLOB, file INTEGER, born INTEGER,
+    died INTEGER DEFAULT {ALIVE}, sign0 BLOB, sign1 BLOB);
+CREATE INDEX entries_path ON entries(root, path, died);
+CREATE INDEX entries_parent ON entries(root, parent, path, died);
+CREATE INDEX entries_bucket ON entries(bucket, died, digest);
+CREATE INDEX entries_born ON entries(born);
+CREATE INDEX entries_died ON entries(died) WHERE {DEAD};
+CREATE TABLE chunks(
+    file INTEGER, chunk INTEGER, digests BLOB, sums BLOB, born INTEGER,
+    died INTEGER DEFAULT {ALIVE});
+CREATE INDEX chunks_file ON chunks(file, chunk, died);
+CREATE INDEX chunks_born ON chunks(born);
+CREATE INDEX chunks_died ON chunks(died) WHERE {DEAD};
+CREATE TABLE packed(digest BLOB, pack INTEGER, at INTEGER, length INTEGER);
+CREATE INDEX packed_digest ON packed(digest);
+CREATE INDEX packed_pack ON packed(pack);
+CREATE TABLE doubtful(root INTEGER, path BLOB, PRIMARY KEY (root, path));
+"""
+
+
+class Row(NamedTuple):  # A tuple, because there are many.
+    """An entry as it is in the versions from `born` up to `died`."""
+
+    id: int
+    root: int
+    path: bytes
+    kind: int
+    mode: int
+    uid: int
+    gid: int
+    size: int
+    mtime_ns: int
+    target: bytes
+    digest: bytes
+    file: int  # The key of its chunks; it stays the same while the file exists at this path.
+    born: int
+    died: int
+    sign0: bytes | None  # The signature of the file on side 0, if it is known.
+    sign1: bytes | None
+
+    def sign(self, side: int) -> bytes | None:
+        return self.sign1 if side else self.sign0
+
+
+COLUMNS = ", ".join(f"e.{name}" for name in Row._fields)
+
+
+@frozen_struct
+class VersionRow:
+    """A version of the catalog."""
+
+    id: int
+    line: Lineage
+    taken_at: float
+    entries: int
+    size: int
+
+
+class Catalog:
+    def __init__(self, path: Path, roots: list[str]) -> None:
+        """Raises StoreError: damaged, of another release, or made for other roots."""
+        self.path = path
+        try:
+            self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+            self._open(roots)
+        except StoreError:
+            self.db.close()
+            raise
+        except (sqlite3.Error, ValueError) as error:
+            raise self._damaged(str(error)) from error
+
+    def close(self) -> None:
+        self.db.close()
+
+    def _open(self, roots: list[str]) -> None:
+        exists = self.db.execute("SELECT 1 FROM sqlite_master WHERE name = 'state'").fetchone()
+        if exists:
+            self._check_format()
+        for pragma in ("journal_mode=WAL", "synchronous=FULL", "temp_store=FILE"):
+            self.db.execute(f"PRAGMA {pragma}")
+        self.db.execute("PRAGMA cache_size=-16000")  # 16 MB
+        if not exists:
+            with self.transaction():
+                for statement in _SCHEMA.split(";"):
+                    self.db.execute(statement)
+                self.db.execute(
+                    "INSERT INTO state VALUES (?, ?, 0, 0, 0, NULL, NULL, ?)",
+                    (FORMAT, json.dumps(roots), secrets.randbits(63)),
+                )
+        made_for = self.get("roots")
+        columns = [row[1] for row in self.db.execute("PRAGMA table_info(versions)")]
+        # Earlier releases made the table without these, and ignore them: the format is the same.
+        for column, default in (("store", "0"), ("last_break", "NULL")):
+            if column not in columns:
+                self.db.execute(f"ALTER TABLE versions ADD COLUMN {column} DEFAULT {default}")
+        if (old_roots := json.loads(made_for)) != roots:
+            raise self._roots_changed(old_roots, roots)
+        if self.get("live") not in (0, 1):
+            raise ValueError(f"the live side is {self.get('live')!r}")
+
+    def _check_format(self) -> None:
+        """Call before any other read or write. Raises StoreError."""
+        row = self.db.execute("SELECT format FROM state").fetchone()
+        found = row[0] if row else None
+        if isinstance(found, int) and found > FORMAT:
+            raise NewerError(self.path, found)
+        if found != FORMAT:
+            raise StoreError(
+                f"{self.path} has an unknown format ({found}): remove {self.path.parent}; this"
+                " member then begins without a version of its own"
+            )
+
+    def _roots_changed(self, old_roots: list[str], roots: list[str]) -> StoreError:
+        """The remedy differs: members with different numbers of roots refuse each other."""
+        store = self.path.parent
+        remedy = (
+            f"remove {store} on one member after the other, each once the one before has its copy "
+            "again (`hadelect status`)"
+        )
+        if len(old_roots) != len(roots):
+            remedy = (
+                f"stop the pool, remove {store} and {store.parent}/replication.note on all members,"
+                " and start first the one that led last"
+            )
+        listed = ", ".join(old_roots), ", ".join(roots)
+        return StoreError(
+            f"STATE_FILE was {listed[0]} and is {listed[1]}: set it back, or {remedy}"
+        )
+
+    def _damaged(self, why: str) -> StoreError:
+        return StoreError(
+            f"{self.path} cannot be used ({why}): see that there is room; if it is damaged, remove "
+            f"{self.path.parent}: this member then begins without a version of its own"
+        )
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """All or nothing, and durable at the end. Raises StoreError."""
+        try:
+            self.begin()
+            yield
+            self.commit()
+        except sqlite3.Error as error:
+            raise self._damaged(str(error)) from error
+        finally:
+            self.rollback()
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """For many queries, and changes of temporary tables: each would take locks of its own."""
+        self.db.execute("SAVEPOINT reading")
+        try:
+            yield
+        finally:
+            if self.db.in_transaction:  # An error may have ended it.
+                self.db.execute("RELEASE reading")
+
+    def begin(self) -> None:
+        self.db.execute("BEGIN IMMEDIATE")
+
+    def commit(self) -> None:
+        disk.step("commit")
+        self.db.execute("COMMIT")
+        disk.step("committed")
+
+    def rollback(self) -> None:
+        if self.db.in_transaction:
+            self.db.execute("ROLLBACK")
+
+    # --- The table `state`, which has one row ---
+
+    def get(self, name: str) -> Any:
+        return self.db.execute(f"SELECT {name} FROM state").fetchone()[0]
+
+    def put(self, name: str, value: Any) -> None:
+        self.db.execute(f"UPDATE state SET {name} = ?", (value,))
+
+    @property
+    def number(self) -> int:
+        """Identifies this store; a recreated store has another. It does not reveal the seed."""
+        return int.from_bytes(digest_of(str(self.get("seed")).encode())[:6])
+
+    @property
+    def live(self) -> int:
+        """Which side the live files are: 0 or 1; the other one is the shadow."""
+        return int(self.get("live"))
+
+    def version_of(self, side: int) -> int:
+        """The number of the version that a side holds."""
+        return int(self.get(f"side{side}"))
+
+    @property
+    def live_number(self) -> int:
+        """The number of the held version."""
+        return self.version_of(self.live)
+
+    @property
+    def shadow_number(self) -> int:
+        """The number of the version in the shadow."""
+        return self.version_of(1 - self.live)
+
+    def erase(self, number: int) -> None:
+        """Remove the head, an unfinished version; within a transaction."""
+        for table in ("entries", "chunks"):
+            self.db.execute(f"DELETE FROM {table} WHERE born = ?", (number,))
+            query = f"UPDATE {table} SET died = ? WHERE died = ? AND {DEAD}"
+            self.db.execute(query, (ALIVE, number))
+        self.db.execute("DELETE FROM versions WHERE id = ?", (number,))
+
+    def unfinished(self) -> list[int]:
+        query = "SELECT id FROM versions WHERE NOT complete ORDER BY id DESC"
+        return [int(found[0]) for found in self.db.execute(query)]
+
+    def lose_shadow(self) -> None:
+        """Mark the shadow as unknown and a received version as incomplete; in a transaction."""
+        side = 1 - self.live
+        query = "UPDATE versions SET complete = 0 WHERE id = ? AND id > ?"
+        self.db.execute(query, (self.version_of(side), self.live_number))
+        self.put(f"side{side}", NOTHING)
+
+    def has_doubtful(self) -> bool:
+        """Whether a patch of the shadow was interrupted, or the disk has damaged it."""
+        return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
+
+    def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
+        """Record that a version is complete and on these sides; within a transaction."""
+        self.db.execute("UPDATE versions SET complete = 1 WHERE id = ?", (number,))
+        for side in sides:
+            self.put(f"side{side}", number)
+
+    def finish(self, number: int, sides: tuple[int, ...]) -> None:
+        """As mark_complete(), and record that the shadow is intact."""
+        self.mark_complete(number, sides)
+        self.db.execute("DELETE FROM doubtful")
+
+    def drop_others(self, kept: list[int]) -> None:
+        """Delete all versions but `kept` (ascending) and their rows; within a transaction."""
+        marks = ", ".join("?" * len(kept))
+        query = f"SELECT id FROM versions WHERE id NOT IN ({marks})"
+        dropped = [number for (number,) in self.db.execute(query, kept)]
+        self.db.execute(f"DELETE FROM versions WHERE id NOT IN ({marks})", kept)
+        for before, number in pairwise((NOTHING, *kept)):
+            if not any(before < one < number for one in dropped):
+                continue
+            for table in ("entries", "chunks"):
+                self.db.execute(
+                    f"DELETE FROM {table} WHERE died > ? AND died <= ? AND {DEAD} AND born > ?",
+                    (before, number, before),
+                )
+        self.db.execute("DELETE FROM packed WHERE pack <= ?", kept[:1])
+
+    # --- Versions ---
+
+    def new(self) -> int:
+        """Add an unfinished version and return its number; within a transaction."""
+        cursor = self.db.execute(
+            "INSERT INTO versions(complete, buckets) VALUES (0, ?)", (self.head_buckets(),)
+        )
+        return int(cursor.lastrowid or 0)
+
+    def head(self) -> int:
+        found = self.db.execute("SELECT max(id) FROM versions").fetchone()[0]
+        return int(found or NOTHING)
+
+    def head_buckets(self) -> bytes:
+        row = self.db.execute("SELECT buckets FROM versions ORDER BY id DESC LIMIT 1").fetchone()
+        return bytes(row[0]) if row else EMPTY_BUCKETS
+
+    def head_totals(self) -> tuple[int, int]:
+        """The number of entries and the bytes of the newest version."""
+        query = "SELECT entries, size FROM versions ORDER BY id DESC LIMIT 1"
+        entries, size = self.db.execute(query).fetchone() or (0, 0)
+        return entries, size
+
+    def set_line(self, number: int, line: Lineage, entries: int, size: int) -> None:
+        """Record the line and the size of a version."""
+        version, last = line.version, line.last_break
+        self.db.execute(
+            "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
+            "last_break = ?, taken_at = ?, entries = ?, size = ? WHERE id = ?",
+            (
+                version.term,
+                version.sequence,
+                version.digest,
+                json.dumps(line.ends),
+                line.store,
+                json.dumps([*last.place, last.cause.value]) if last else None,
+                time.time(),
+                entries,
+                size,
+                number,
+            ),
+        )
+
+    def versions(self) -> list[VersionRow]:
+        """The complete versions, newest first."""
+        return self._versions("TRUE")
+
+    def version(self, number: int) -> VersionRow | None:
+        return next(iter(self._versions("id = ?", number)), None)
+
+    def find(self, version: Version | None) -> VersionRow | None:
+        """The version with the same term, sequence and digest."""
+        if version is None:
+            return None
+        alike = self._versions("digest = ?", version.digest)
+        return next((kept for kept in alike if kept.line.version == version), None)
+
+    def _versions(self, condition: str, *values: object) -> list[VersionRow]:
+        found = self.db.execute(
+            "SELECT id, term, sequence, digest, ends, store, last_break, taken_at, entries, size "
+            f"FROM versions WHERE {condition} AND complete ORDER BY id DESC",
+            values,
+        )
+        return list(map(_version_row, found))
+
+    def need(self, version: Version) -> VersionRow:
+        taken = self.find(version)
+        if taken is None:
+            raise GoneError(f"version {version} is not kept here (any more)")
+        return taken
+
+
+def _break_of(column: str | None) -> Break | None:
+    if column is None:
+        return None
+    term, sequence, cause = json.loads(column)
+    return Break(Term(term), sequence, break_cause(cause))
+
+
+@lru_cache(maxsize=256)  # Each piece of work lists the versions several times.
+def _version_row(row: tuple[Any, ...]) -> VersionRow:
+    number, term, sequence, digest, ends, store, last_break, taken_at, entries, size = row
+    listed = tuple(TermEnd(*end) for end in json.loads(ends))
+    line = Lineage(Version(Term(term), sequence, digest), listed, store, _break_of(last_break))
+    return VersionRow(number, line, taken_at, entries, size)
+
+
+# --- Rows of entries and blocks: of one version, or the difference of two ---
+#
+# All queries read in pages: rows may be written meanwhile, and memory is bounded.
+
+PAGE = 1000
+CHUNK = 1024  # Blocks of one row: 64 MiB of a file, 32 KiB of digests.
+
+
+class Rows:
+    def __init__(self, catalog: Catalog) -> None:
+        self.db: sqlite3.Connection = catalog.db
+
+    def at(self, number: int, root: int, path: bytes) -> Row | None:
+        """The entry of this path in a version."""
+        found = self.db.execute(
+            f"SELECT {COLUMNS} FROM entries e WHERE root = ? AND path = ? AND died > ? "
+            "AND born <= ? ORDER BY died LIMIT 1",
+            (root, path, number, number),
+        ).fetchone()
+        return Row(*found) if found else None
+
+    def of(self, number: int) -> Iterator[Row]:
+        """All entries of a version, by root and path."""
+        yield from self._load(
+            "SELECT id FROM entries WHERE born <= ? AND died > ? ORDER BY root, path",
+            (number, number),
+        )
+
+    def to_make(self, number: int, have: int) -> Iterator[Row]:
+        """Rows of a version that an older one does not have, or that are doubted; by path."""
+        yield from self._load(
+            "SELECT id, root, path FROM entries WHERE born > ?1 AND born <= ?2 AND died > ?2 "
+            "UNION SELECT e.id, e.root, e.path FROM doubtful d CROSS JOIN entries e "
+            "ON e.root = d.root AND e.path = d.path WHERE e.born <= ?2 AND e.died > ?2 "
+            "ORDER BY root, path",
+            (have, number),
+        )
+
+    def files_from(self, number: int, root: int, path: bytes) -> Iterator[Row]:
+        """The files of a version, by root and path, from this one on."""
+        sign = ">="
+        while True:
+            page = self.db.execute(
+                f"SELECT {COLUMNS} FROM entries e WHERE (root, path) {sign} (?, ?) AND kind = ? "
+                "AND born <= ? AND died > ? ORDER BY root, path LIMIT ?",
+                (root, path, Kind.FILE, number, number, PAGE),
+            ).fetchall()
+            yield from (Row(*found) for found in page)
+            if len(page) < PAGE:
+                return
+            root, path, sign = page[-1][1], page[-1][2], ">"
+
+    def unlisted(self, number: int) -> Iterator[Row]:
+        """The entries of a version that the peer has not listed (table `named`)."""
+        yield from self._load(
+            "SELECT id FROM entries e WHERE born <= ? AND died > ? AND NOT EXISTS "
+            "(SELECT 1 FROM named n WHERE n.root = e.root AND n.path = e.path)",
+            (number, number),
+        )
+
+    def _load(self, query: str, values: tuple[int, ...]) -> Iterator[Row]:
+        """The rows whose ids the query selects. Only the ids are all in memory (8 bytes each)."""
+        numbers = array("q", (found[0] for found in self.db.execute(query, values)))
+        for start in range(0, len(numbers), PAGE):
+            page = numbers[start : start + PAGE]
+            marks = ",".join("?" * len(page))
+            query = f"SELECT {COLUMNS} FROM entries e WHERE id IN ({marks})"
+            found = {row[0]: row for row in self.db.execute(query, page)}
+            yield from (Row(*found[number]) for number in page if number in found)
+
+    def below(self, number: int, root: int, parent: bytes | None) -> Iterator[Row]:
+        """The entries of one directory (None: the root itself), by path."""
+        path = b""
+        bound = ">="
+        while True:
+            page = self.db.execute(
+                f"SELECT {COLUMNS} FROM entries e WHERE root = ? AND parent IS ? AND "
+                f"path {bound} ? AND born <= ? AND died > ? ORDER BY path LIMIT ?",
+                (root, parent, path, number, number, PAGE),
+            ).fetchall()
+            yield from (Row(*found) for found in page)
+            if len(page) < PAGE:
+                return
+            path, bound = page[-1][2], ">"
+
+    def only_in(self, number: int, other: int, *, last_first: bool = False) -> Iterator[Row]:
+        """Rows that are valid in the one version and not in the other, by root and path."""
+        order = "root DESC, path DESC" if last_first else "root, path"
+        if number > other:
+            between = "born > ? AND born <= ? AND died > ?"
+            values = (other, number, number)
+        else:
+            between = f"died > ? AND died <= ? AND {DEAD} AND born <= ?"
+            values = (number, other, number)
+        query = f"SELECT id FROM entries WHERE {between} ORDER BY {order}"
+        yield from self._load(query, values)
+
+    def doubtful(self) -> Iterator[tuple[int, bytes]]:
+        """Root and path of the shadow's entries with unknown content, in descending order."""
+        after = (1 << 30, b"")
+        while page := self.db.execute(
+            "SELECT root, path FROM doubtful WHERE (root, path) < (?, ?) "
+            "ORDER BY root DESC, path DESC LIMIT 1000",
+            after,
+        ).fetchall():
+            after = page[-1]
+            yield from page
+
+    def digests(self, file: int, number: int) -> Iterator[tuple[int, bytes]]:
+        """The block digests of a file in a version: (index of the first block, digests)."""
+        chunk = -1
+        while True:
+            found = self.db.execute(
+                "SELECT chunk, digests FROM chunks WHERE file = ? AND chunk > ? AND born <= ? "
+                "AND died > ? ORDER BY chunk LIMIT 1",
+                (file, chunk, number, number),
+            ).fetchone()
+            if found is None:
+                return
+            chunk, digests = found
+            yield chunk * CHUNK, digests
+            if len(digests) < CHUNK * DIGEST:
+                return
+
+    def replaced(self) -> Iterator[bytes]:
+        """Digests of the blocks of older versions where the newest has other ones, or none."""
+        after = 0
+        while page := self.db.execute(
+            "SELECT old.rowid, old.digests, now.digests FROM chunks old LEFT JOIN chunks now "
+            f"ON now.file = old.file AND now.chunk = old.chunk AND now.died = {ALIVE} "
+            f"WHERE old.{DEAD} AND old.rowid > ? ORDER BY old.rowid LIMIT 100",
+            (after,),
+        ).fetchall():
+            after = page[-1][0]
+            for _, old, now in page:
+                for first, _ in runs(old, now or b"", 1):
+                    yield old[first * DIGEST : (first + 1) * DIGEST]
+
+    def chunk(self, file: int, number: int, chunk: int) -> bytes:
+        """The digests of up to 1024 blocks of a file; none: b""."""
+        return self.summed(file, number, chunk)[0]
+
+    def summed(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
+        """As chunk(), with the sums of the blocks (blocks.py)."""
+        digests, sums = self.db.execute(
+            "SELECT digests, sums FROM chunks "
+            "WHERE file = ? AND chunk = ? AND born <= ? AND died > ?",
+            (file, chunk, number, number),
+        ).fetchone() or (b"", b"")
+        return digests, sums
+
+
+def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
+    """Where digests differ: (first, count), count at most `limit`."""
+    if want == have:
+        return
+    total = len(want) // DIGEST
+    first = None
+    for index in range(total):
+        at = index * DIGEST
+        same = want[at : at + DIGEST] == have[at : at + DIGEST]
+        if first is not None and (same or index - first == limit):
+            yield first, index - first
+            first = None
+        if first is None and not same:
+            first = index
+    if first is not None:
+        yield first, total - first
+
+
+# --- Drafts ---
+#
+# A draft: the next version, made by changing the head's rows in one transaction.
+#
+# It is filled from the live files (snapshot.py) or from a peer (incoming.py). Putting an unchanged
+# entry adds no row.
+
+# A side, and the signature of the file there (None: too recent to be trusted). None: not known.
+Sign = tuple[int, bytes | None] | None
+
+
+class Draft:
+    """Version `number`; its transaction is begun and ended by the caller."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.catalog = catalog
+        self.rows = Rows(catalog)
+        self.db = catalog.db
+        self.buckets = bytearray(catalog.head_buckets())
+        self._head = catalog.head()
+        self.entries, self._size = catalog.head_totals()
+        self.number = catalog.new()
+        self._touched: set[int] = set()
+        self._cached_key: tuple[int, bytes] | None = None
+        self._cached_row: Row | None = None
+        self._files = 0
+        self.retimed = False  # Some file has changed only its modification time.
+
+    def at(self, root: int, path: bytes) -> Row | None:
+        """Caches the last row, because each is looked up several times in a row."""
+        if self._cached_key != (root, path):
+            self._cached_key, self._cached_row = (root, path), self.rows.at(self.number, root, path)
+        return self._cached_row
+
+    def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
+        """Add or replace an entry. Returns whether more than its modification time changed."""
+        old = self.at(change.root, change.path)
+        if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:
+            if sign is not None:
+                self.sign(old.id, *sign)
+            return False
+        same = old is not None and old.digest == digest
+        self.retimed |= same
+        if old is not None:
+            gone = old.kind == Kind.FILE != change.kind
+            self.drop(old) if gone else self._end(old)
+        side, value = sign or (0, None)
+        self._insert(change, digest, file, (value, None) if side == 0 else (None, value))
+        return not same
+
+    def _insert(
+        self,
+        change: EntryChange,
+        digest: bytes,
+        file: int,
+        signs: tuple[bytes | None, bytes | None],
+    ) -> None:
+        parent = change.path.rpartition(b"/")[0] if change.path else None
+        bucket = bucket_of(change.root, change.path)
+        self._touched.add(bucket)
+        self._cached_key = None
+        self.entries += 1
+        self._size += change.size
+        self.db.execute(
+            "INSERT INTO entries(root, path, parent, kind, mode, uid, gid, size, mtime_ns, target,"
+            "bucket, digest, file, born, sign0, sign1) "
+            "VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (
+                change.root,
+                change.path,
+                parent,
+                int(change.kind),
+                change.mode,
+                change.uid,
+                change.gid,
+                change.size,
+                change.mtime_ns,
+                change.target,
+                bucket,
+                digest,
+                file,
+                self.number,
+                *signs,
+            ),
+        )
+
+    def sign(self, row: int, side: int, value: bytes | None) -> None:
+        """Record the signature of the entry's file on that side."""
+        self._cached_key = None
+        self.db.execute(f"UPDATE entries SET sign{side} = ? WHERE id = ?", (value, row))
+
+    def drop(self, row: Row) -> None:
+        """Remove an entry and its blocks."""
+        self._end(row)
+        if row.kind == Kind.FILE:
+            self.end_chunks(row.file, 0)
+
+    def _end(self, row: Row) -> None:
+        self._touched.add(bucket_of(row.root, row.path))
+        self._cached_key = None
+        self.entries -= 1
+        self._size -= row.size
+        if row.born == self.number:
+            self.db.execute("DELETE FROM entries WHERE id = ?", (row.id,))
+        else:
+            self.db.execute("UPDATE entries SET died = ? WHERE id = ?", (self.number, row.id))
+
+    def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
+        """These chunks of a file are not valid any more."""
+        self.db.execute(
+            "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND born = ?",
+            (file, first, last, self.number),
+        )
+        self.db.execute(
+            "UPDATE chunks SET died = ? WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ?",
+            (self.number, file, first, last, ALIVE),
+        )
+
+    def set_chunk(self, file: int, chunk: int, digests: bytes, sums: bytes) -> None:
+        """Call end_chunks() for the old chunk first."""
+        self.db.execute(
+            "INSERT INTO chunks(file, chunk, digests, sums, born) VALUES (?, ?, ?, ?, ?)",
+            (file, chunk, digests, sums, self.number),
+        )
+
+    def set_sums(self, file: int, chunk: int, sums: bytes) -> None:
+        """Update the sums of an unchanged chunk; they hold for all versions that share it."""
+        query = "UPDATE chunks SET sums = ? WHERE file = ? AND chunk = ? AND died = ?"
+        self.db.execute(query, (sums, file, chunk, ALIVE))
+
+    def new_file(self) -> int:
+        """A number for the chunks of a file that was not there before."""
+        self._files += 1
+        return self.number << 32 | self._files
+
+    def back_to(self, base: int) -> None:
+        """Begin from an older version than the head."""
+        head = self._head
+        for row in self.rows.only_in(head, base):
+            self.drop(row)
+        for row in self.rows.only_in(base, head):
+            old = self.at(row.root, row.path)
+            if old is not None:
+                self.drop(old)
+            self._revive(row, base)
+
+    def _revive(self, row: Row, base: int) -> None:
+        change = change_of(row)
+        file = self.new_file() if row.kind == Kind.FILE else 0
+        for first, digests in self.rows.digests(row.file, base):
+            self.set_chunk(file, first // CHUNK, digests, unknown_sums(len(digests) // DIGEST))
+        self._insert(change, row.digest, file, (None, None))
+
+    def digest(self) -> str:
+        """The digest of the whole draft, in hex."""
+        for bucket in sorted(self._touched):
+            found = self.db.execute(
+                "SELECT digest FROM entries WHERE bucket = ? AND born <= ? AND died > ? "
+                "ORDER BY digest",
+                (bucket, self.number, self.number),
+            )
+            self.buckets[bucket * DIGEST : (bucket + 1) * DIGEST] = bucket_digest(
+                row[0] for row in found
+            )
+        self._touched.clear()
+        return version_digest(bytes(self.buckets))
+
+    def orphan(self) -> bytes | None:
+        """The path of an entry whose parent directory is missing, if there is one."""
+        above = (
+            "EXISTS (SELECT 1 FROM entries p WHERE p.root = e.root AND p.path = e.parent "
+            f"AND p.kind = {int(Kind.DIRECTORY)} AND p.born <= :number AND p.died > :number)"
+        )
+        for query in (
+            f"SELECT path FROM entries e WHERE born = :number AND parent NOTNULL AND NOT {above}",
+            (
+                "SELECT e.path FROM entries d JOIN entries e "
+                "ON e.root = d.root AND e.parent = d.path "
+                f"WHERE d.died = :number AND d.{DEAD} "
+                f"AND e.born <= :number AND e.died > :number AND NOT {above}"
+            ),
+        ):
+            found = self.db.execute(query, {"number": self.number}).fetchone()
+            if found:
+                return bytes(found[0])
+        return None
+
+    def set_line(self, line: Lineage) -> None:
+        """Record the line of the finished draft."""
+        assert not self._touched
+        query = "UPDATE versions SET buckets = ? WHERE id = ?"
+        self.db.execute(query, (bytes(self.buckets), self.number))
+        self.catalog.set_line(self.number, line, self.entries, self._size)
+
+
+class FileDraft:
+    """The blocks of one file in a draft. Put them in ascending order; all others are kept."""
+
+    def __init__(self, draft: Draft, root: int, path: bytes) -> None:
+        self.draft = draft
+        self.old = draft.at(root, path)
+        known = self.old is not None and self.old.kind == Kind.FILE
+        self.file = self.old.file if self.old is not None and known else draft.new_file()
+        self.fresh = not known  # The catalog has no blocks of it.
+        self._chunk = -1
+        self._had = b"", b""
+        self._now = bytearray()
+        self._sums = bytearray()
+
+    def blocks(self, first: int, digests: bytes, sums: bytes = b"") -> None:
+        """Set the digests from block `first` on. Raises Refused if that leaves a gap."""
+        sums = sums or unknown_sums(len(digests) // DIGEST)
+        while digests:
+            chunk, at = divmod(first, CHUNK)
+            self._load_chunk(chunk)
+            count = min(len(digests) // DIGEST, CHUNK - at)
+            if at * DIGEST > len(self._now):
+                raise Refused(f"block {first} is named and the one before it is not")
+            self._now[at * DIGEST : (at + count) * DIGEST] = digests[: count * DIGEST]
+            self._sums[at * SUM : (at + count) * SUM] = sums[: count * SUM]
+            digests, sums = digests[count * DIGEST :], sums[count * SUM :]
+            first += count
+
+    def _load_chunk(self, chunk: int) -> None:
+        if chunk == self._chunk:
+            return
+        self._flush()
+        self._chunk = chunk
+        self._had = b"", b""
+        if not self.fresh:
+            self._had = self.draft.rows.summed(self.file, self.draft.number, chunk)
+        self._now, self._sums = bytearray(self._had[0]), bytearray(self._had[1])
+
+    def _flush(self) -> None:
+        now = bytes(self._now), bytes(self._sums)
+        if self._chunk < 0 or now == self._had:
+            return
+        if now[0] != self._had[0]:
+            if not self.fresh:
+                self.draft.end_chunks(self.file, self._chunk, self._chunk)
+            self.draft.set_chunk(self.file, self._chunk, *now)
+        else:
+            self.draft.set_sums(self.file, self._chunk, now[1])
+        self._had = now
+
+    def end(self, change: EntryChange, sign: Sign) -> bool:
+        """Put the file; return whether it changed. Raises Refused if digests are missing."""
+        count = blocks_of(change.size)
+        if count:
+            last = (count - 1) // CHUNK
+            self._load_chunk(last)
+            del self._now[(count - last * CHUNK) * DIGEST :]
+            del self._sums[(count - last * CHUNK) * SUM :]
+        self._flush()
+        if not self.fresh:
+            self.draft.end_chunks(self.file, -(-count // CHUNK))
+        named = 0
+        hasher = header_hash(change)
+        for first, digests in self._all(count):
+            if first != named:
+                break
+            named += len(digests) // DIGEST
+            hasher.update(digests)
+        if named != count:
+            raise Refused(f"{change.path[:200]!r}: {named} of {count} blocks are named")
+        return self.draft.put(change, hasher.digest(), self.file, sign)
+
+    def _all(self, count: int) -> Iterable[tuple[int, bytes]]:
+        if count > CHUNK:
+            return self.draft.rows.digests(self.file, self.draft.number)
+        return ((0, bytes(self._now)),) if count else ()
+
+
+def change_of(row: Row) -> EntryChange:
+    """The header of an entry."""
+    return EntryChange(
+        row.root,
+        row.path,
+        Kind(row.kind),
+        row.mode,
+        row.uid,
+        row.gid,
+        row.size,
+        row.mtime_ns,
+        row.target,
+    )
+
+
+def unknown_sums(count: int) -> bytes:
+    """Placeholders for the sums of `count` blocks."""
+    return bytes(count * SUM)

@@ -1,0 +1,56 @@
+"""Compares accounts between members by name, because a version keeps owners by number."""
+
+import contextlib
+import grp
+import pwd
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from hadelect.core.vocabulary import Name
+from hadelect.replication.network.wire import Account
+
+
+def own_accounts(user: str, roots: Sequence[Path]) -> tuple[Account, ...]:
+    """The scheduler's user with its group, and the owners of the roots, if they have names."""
+    found: list[Account] = []
+    owners: list[tuple[int, int]] = []
+    with contextlib.suppress(KeyError):
+        entry = pwd.getpwnam(user)
+        owners.append((entry.pw_uid, entry.pw_gid))
+    for root in roots:
+        with contextlib.suppress(OSError):
+            status = root.lstat()
+            owners.append((status.st_uid, status.st_gid))
+    for uid, gid in dict.fromkeys(owners):
+        with contextlib.suppress(KeyError):
+            found.append(Account(pwd.getpwuid(uid).pw_name, uid, is_group=False))
+        with contextlib.suppress(KeyError):
+            found.append(Account(grp.getgrgid(gid).gr_name, gid, is_group=True))
+    return tuple(dict.fromkeys(found))
+
+
+def account_faults(peer: Name, theirs: Iterable[Account]) -> Iterator[str]:
+    """The accounts of that peer that have another number here."""
+    for account in theirs:
+        here = _number_here(account)
+        if here not in {None, account.number}:
+            kind, unit, command = (
+                ("group", "gid", "groupmod -g")
+                if account.is_group
+                else ("user", "uid", "usermod -u")
+            )
+            yield (
+                f"{kind} {account.name} has {unit} {here} on this member and {account.number} on"
+                f" {peer}; copies keep the number, so the scheduler may be unable to use its state"
+                f" after a move; give it one {unit} on all members (`{command}`, then `chown` its"
+                " files)"
+            )
+
+
+def _number_here(account: Account) -> int | None:
+    try:
+        if account.is_group:
+            return grp.getgrnam(account.name).gr_gid
+        return pwd.getpwnam(account.name).pw_uid
+    except KeyError:
+        return None

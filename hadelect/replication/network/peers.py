@@ -1,0 +1,658 @@
+"""Connections with the other replication daemons: seals, admission, one stream per pair."""
+
+import asyncio
+import dataclasses
+import itertools
+import secrets
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import grpc
+import grpc.aio
+from blake3 import blake3
+from tenacity import RetryCallState
+
+from hadelect import __version__
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.events import Advert
+from hadelect.core.text import stranger
+from hadelect.core.versions import Lineage
+from hadelect.core.vocabulary import Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.network import wire
+from hadelect.replication.network.shared_files import Exchange
+from hadelect.replication.network.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
+from hadelect.runtime.net import transport
+from hadelect.runtime.net.redial import backoff, failure_of, redial
+from hadelect.runtime.net.tls import Credentials, admits
+from hadelect.runtime.net.transport import (
+    AddressBook,
+    HandshakeLimit,
+    Options,
+    StreamEnded,
+    Unresolvable,
+)
+from hadelect.runtime.net.wire import ProtocolError
+from hadelect.runtime.telemetry.log import RateLimited, and_more
+
+# --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
+#
+# 1. The key never leaves this object; seals are compared in constant time.
+# 2. Every kind of seal has its own prefix, and every part its length: no two contents share
+#    one.
+#
+# Without REPLICATION_KEY_FILE the key comes from the pool's name: seals then show damage and
+# mix-ups, not forgery.
+
+CONTEXT = "hadelect 2026-11-25 replication seals"
+SIZE = 32  # Bytes of a seal.
+
+
+class Seal:
+    def __init__(self, pool: str, secret: bytes = b"") -> None:
+        material = secret.strip() or pool.encode()
+        self._key = blake3(material, derive_key_context=CONTEXT).digest()
+        self._pool = pool.encode()
+
+    def of_line(self, line: Lineage) -> bytes:
+        """Seal a version and, by its digest, its content. No store numbers: old peers lack them."""
+        version = line.version
+        ends = " ".join(f"{end.term}.{end.sequence}" for end in line.ends)
+        return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
+
+    def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:
+        """Seal the n-th message of `sender`. `stream` is the transcript of both greetings."""
+        return self._of(b"word", stream, sender.encode(), str(number).encode(), message)
+
+    def of_asker(self, sender: Name, life: bytes) -> bytes:
+        """Seal a request of `sender` to the daemon with that `life`."""
+        return self._of(b"asker", sender.encode(), life)
+
+    def _of(self, *parts: bytes) -> bytes:
+        hasher = blake3(key=self._key)
+        for part in (self._pool, *parts):
+            hasher.update(len(part).to_bytes(8, "big"))
+            hasher.update(part)
+        return hasher.digest()
+
+
+def read_key(path: Path | None) -> bytes:
+    """The content of REPLICATION_KEY_FILE. Raises OSError."""
+    return path.read_bytes() if path is not None else b""
+
+
+# --- Admission: which daemons may connect and send requests ---
+#
+# Every refusal gives its reason.
+
+
+class HandshakeRefused(Exception):
+    """The peer is not admitted; the message says why."""
+
+
+@dataclasses.dataclass
+class LocalMember:
+    """This daemon's identity and credentials."""
+
+    pool: str
+    me: Name
+    members: tuple[Name, ...]  # Those of REPLICATION_LIST, until HAD names others.
+    roots: int
+    life: bytes
+    seal: Seal
+    tls: Credentials | None
+    connection_timeout: float
+
+    @property
+    def peers(self) -> tuple[Name, ...]:
+        return tuple(name for name in self.members if name != self.me)
+
+    def admit(self, sender: Name, context: Any, host: str) -> None:
+        """With TLS, check that the caller's certificate is for `host`. Raises HandshakeRefused."""
+        if self.tls is None:
+            return
+        names = transport.certified_names(context.auth_context())
+        if not admits(names, host):
+            shown = ", ".join(sorted(names)) or "nobody"
+            raise HandshakeRefused(f"the certificate of {sender} is for {shown}")
+
+    def asker(self, life: bytes) -> pb.Asker:
+        """Our credentials for a request to the daemon with that `life`."""
+        seal = self.seal.of_asker(self.me, life)
+        return pb.Asker(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal)
+
+    def answerable(self, asker: pb.Asker) -> Name:
+        """Check the credentials of a request and return its sender. Raises HandshakeRefused."""
+        name = Name(asker.sender)
+        if asker.pool != self.pool or name not in self.peers:
+            raise HandshakeRefused(
+                f"{asker.sender[:255]!r} of pool {asker.pool[:255]!r} is no peer of ours"
+            )
+        if asker.protocol != PROTOCOL:
+            raise HandshakeRefused(
+                f"{name} speaks protocol {asker.protocol}, we speak {PROTOCOL}; install the same"
+                " release on both"
+            )
+        if not secrets.compare_digest(asker.seal, self.seal.of_asker(name, self.life)):
+            raise HandshakeRefused(
+                f"{name} has another key, or its request was meant for an earlier daemon here"
+            )
+        return name
+
+
+def check_protocol(opened: Envelope, where: str) -> None:
+    """Call before parsing the greeting, which depends on the protocol. Raises HandshakeRefused."""
+    if opened.protocol != PROTOCOL:
+        age = "a newer" if opened.protocol > PROTOCOL else "an older"
+        raise HandshakeRefused(
+            f"{opened.sender} at {where} speaks protocol {opened.protocol} of {age} hadelect, we"
+            f" speak {PROTOCOL}; install the same release on both"
+        )
+
+
+def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
+    """Raises HandshakeRefused."""
+    because = _greeting_error(ours, opened, greeting, where)
+    if because:
+        raise HandshakeRefused(because)
+
+
+def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> str:
+    sender = f"{opened.sender} at {where}"
+    if opened.pool != ours.pool:
+        return f"{sender} is of pool {opened.pool}, we are of {ours.pool}; correct HAD_POOL"
+    if opened.sender == ours.me:
+        if greeting.life == ours.life:
+            return f"{where} leads back to this very daemon; correct REPLICATION_LIST"
+        return f"another replication daemon runs under my name at {where}; stop one of the two"
+    if opened.sender not in ours.members:
+        return stranger(opened.sender)
+    if ours.me not in greeting.members:
+        return f"{sender} says: {stranger(ours.me)}"
+    # Members learn of changes one after the other, but two must agree which of them dials.
+    pair = (ours.me, opened.sender)
+    mine, theirs = (
+        [name for name in names if name in pair] for names in (ours.members, greeting.members)
+    )
+    if mine != theirs:
+        listed = ", ".join(greeting.members)
+        return f"{sender} has another order in HAD_LIST ({listed}); make it the same on all members"
+    if greeting.roots != ours.roots:
+        return (
+            f"{sender} has {greeting.roots} entries in STATE_FILE, we have {ours.roots}; it must"
+            " name the same files in the same order on all members"
+        )
+    return ""
+
+
+# --- One stream between two daemons, after the greetings ---
+#
+# 1. Every message is sealed for this stream and its position in it. A wrong seal ends the
+#    stream.
+# 2. A newer advert replaces one that still waits, so a slow peer costs memory for only one.
+# 3. `run` returns why the stream ended. Nothing that a peer sends makes it raise.
+
+SILENT_SECONDS = 10.0  # Nothing heard for so long: the stream is dead, whatever TCP says.
+
+
+@frozen_struct
+class MessageSealer:
+    """Seals outgoing messages and checks the seals of incoming ones."""
+
+    pool: str
+    me: Name
+    seal: Seal
+
+    def word(self, message: bytes, stream: bytes, number: int) -> bytes:
+        seal = self.seal.of_word(stream, self.me, number, message)
+        word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
+        return word.SerializeToString()
+
+    def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
+        expected = self.seal.of_word(stream, opened.sender, number, opened.payload)
+        return secrets.compare_digest(opened.seal, expected)
+
+
+def transcript(greetings: tuple[bytes, bytes]) -> bytes:
+    """Both greetings, the dialler's first. All later messages are sealed with this."""
+    return b"".join(len(greeting).to_bytes(4, "big") + greeting for greeting in greetings)
+
+
+async def read_word(stream: Any) -> Envelope:
+    """Raises StreamEnded, ProtocolError."""
+    return wire.open_word(await transport.read(stream))
+
+
+class SetupCheck(Protocol):
+    """Compares this member's set-up with that of its peers (setup_watch.py)."""
+
+    accounts: tuple[Account, ...]  # Ours.
+
+    def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
+
+    async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
+        """`exchange` is None if the peer is an earlier release."""
+
+
+class PeerStream:
+    """After both greetings: the comparison of the files, then adverts both ways."""
+
+    def __init__(
+        self, stream: Any, sealer: MessageSealer, peer: Name, transcript: bytes, setup: SetupCheck
+    ) -> None:
+        self._stream = stream
+        self._setup = setup
+        self._sent, self._received = itertools.count(1), itertools.count(1)
+        self._sealer = sealer
+        self._peer = peer
+        self._transcript = transcript
+        self._waiting: Advert | None = None
+        self._wanted = asyncio.Event()
+        self._ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+
+    def put(self, advert: Advert) -> None:
+        self._waiting = advert
+        self._wanted.set()
+
+    def end(self, because: str) -> None:
+        if not self._ended.done():
+            self._ended.set_result(because)
+
+    async def run(self, heard: Callable[[Advert], None]) -> str:
+        """Read and write until the end; returns why it ended."""
+        loop = asyncio.get_running_loop()
+        reader = loop.create_task(self._read_all(heard))
+        writer = loop.create_task(self._write_all())
+        try:
+            await asyncio.wait((reader, writer, self._ended), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            reader.cancel()
+            writer.cancel()
+            outcomes = await asyncio.gather(reader, writer, return_exceptions=True)
+        if self._ended.done():
+            return self._ended.result()
+        self._ended.set_result("over")
+        for outcome in outcomes:
+            if isinstance(outcome, StreamEnded | ProtocolError):
+                return str(outcome)
+            if not isinstance(outcome, asyncio.CancelledError):
+                assert isinstance(outcome, BaseException)
+                raise outcome
+        return "cancelled"
+
+    async def compare_files(self, greeting: Greeting) -> None:
+        """Call before `run`. Raises StreamEnded, ProtocolError."""
+
+        async def exchange(answer: bool) -> bool:
+            await self._write(wire.put_markers(answer=answer))
+            return wire.take_markers(await self._read())
+
+        try:
+            async with asyncio.timeout(SILENT_SECONDS):
+                asked = exchange if greeting.compares_files else None
+                await self._setup.compare_files(self._peer, self._transcript, asked)
+        except TimeoutError:
+            raise StreamEnded("the disk with STATE_FILE does not answer, here or there") from None
+
+    async def _read_all(self, heard: Callable[[Advert], None]) -> None:
+        while True:
+            message = await self._read()
+            if (accounts := wire.take_accounts(message)) is not None:
+                self._setup.heard_accounts(self._peer, accounts)
+            heard(wire.take_advert(message))
+
+    async def _read(self) -> bytes:
+        try:
+            async with asyncio.timeout(SILENT_SECONDS):
+                opened = await read_word(self._stream)
+        except TimeoutError:
+            raise StreamEnded(f"nothing heard for {SILENT_SECONDS:g} s") from None
+        if opened.sender != self._peer:
+            raise ProtocolError(f"{opened.sender} speaks on the stream of {self._peer}")
+        if not self._sealer.sealed(opened, self._transcript, next(self._received)):
+            raise ProtocolError(
+                f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
+                " before the first release: then install the same release on both"
+            )
+        return opened.payload
+
+    async def _write_all(self) -> None:
+        accounts_sent: tuple[Account, ...] | None = None
+        while True:
+            await self._wanted.wait()
+            self._wanted.clear()
+            advert, self._waiting = self._waiting, None
+            assert advert is not None
+            message = wire.put_advert(advert)
+            if accounts_sent != self._setup.accounts:
+                accounts_sent = self._setup.accounts
+                message += wire.put_accounts(accounts_sent)
+            await self._write(message)
+
+    async def _write(self, message: bytes) -> None:
+        data = self._sealer.word(message, self._transcript, next(self._sent))
+        await transport.write(self._stream, data)
+
+
+# --- The streams to all peers: one per pair; the member of lower priority dials ---
+#
+# 1. A peer that is down costs nothing but its own retries.
+# 2. A refused peer is told why, and tried again slowly.
+# 3. Of two streams of one peer the newer one counts.
+# 4. Whatever a peer does, it makes few lines in the log.
+# 5. A member that was removed gets nothing more.
+# 6. A caller is accepted once it has sealed our greeting together with its own: one that only
+#    repeats recorded messages is refused.
+
+WATCH = "/hadelect.v1.Replication/Watch"
+GREETING_SECONDS = 5.0
+BEAT_MS, SILENT_MS = 500, 3000  # For the connection's own keepalive; it only cleans up.
+LONGEST_BACKOFF, REFUSED_SECONDS = 1.0, 5.0
+STEADY_SECONDS = 1.0  # A stream that lived shorter was no success: the next one waits longer.
+MAX_MESSAGE = 8 << 20  # Bytes; of a BlocksPart, the longest.
+LOOKAHEAD = 4 << 20  # Bytes in flight. If gRPC sizes the window, it grows without bound.
+
+
+class Unreachable(Exception):
+    """The stream could not be opened, or ended at once; the message says why."""
+
+
+class StreamListener(Protocol):
+    """Receives the events of all streams."""
+
+    def peer_up(self, name: Name) -> None: ...
+    def peer_down(self, name: Name, because: str) -> None: ...
+    def heard(self, name: Name, advert: Advert) -> None: ...
+    def refused(self, because: str) -> None: ...
+    def note(self, text: str, *, warning: bool = False) -> None: ...
+
+
+@dataclasses.dataclass
+class Link:
+    """One peer: its stream, if any, and its last known state."""
+
+    name: Name
+    log: "RateLimited[str]"
+    peer_stream: PeerStream | None = None
+    life: bytes = b""
+    trouble: str = "not reached yet"
+    advert: Advert | None = None  # The last one on this stream.
+
+
+def options() -> Options:
+    own = {
+        "grpc.max_receive_message_length": MAX_MESSAGE,
+        "grpc.http2.lookahead_bytes": LOOKAHEAD,
+    }
+    return [*(dict(transport.channel_options(BEAT_MS, SILENT_MS)) | own).items()]
+
+
+class Peers:
+    def __init__(
+        self, ours: LocalMember, book: AddressBook, listener: StreamListener, setup: SetupCheck
+    ) -> None:
+        self._setup = setup
+        self._local = ours
+        self._sealer = MessageSealer(ours.pool, ours.me, ours.seal)
+        self._book = book
+        self._listener = listener
+        self._links = {name: self._new_link(name) for name in ours.peers}
+        self._dialling: set[Name] = set()
+        self._tasks = asyncio.TaskGroup()  # Started by run().
+        self._runs = False
+        self._log_refusal = RateLimited[str](
+            lambda text, more: listener.note(and_more(text, more), warning=True)
+        )
+        self._handshake_limit = HandshakeLimit()
+        self._closing = False
+
+    def _new_link(self, name: Name) -> Link:
+        note = self._listener.note
+        return Link(name, RateLimited[str](lambda text, more: note(and_more(text, more))))
+
+    # --- Used by the rest of the daemon ---
+
+    def announce(self, to: Name, advert: Advert) -> None:
+        """The advert is dropped if there is no stream."""
+        peer_stream = self._links[to].peer_stream
+        if peer_stream is not None:
+            peer_stream.put(advert)
+
+    def connected(self, name: Name) -> bool:
+        return self._links[name].peer_stream is not None
+
+    def trouble(self, name: Name) -> str:
+        """Why there is no stream; "": there is one."""
+        return "" if self.connected(name) else self._links[name].trouble
+
+    def advert(self, name: Name) -> Advert | None:
+        """The peer's last advert, even if its stream has ended."""
+        return self._links[name].advert
+
+    def life(self, name: Name) -> bytes:
+        """The random id of the peer's process; empty without a stream."""
+        return self._links[name].life if self.connected(name) else b""
+
+    async def channel(self, name: Name) -> grpc.aio.Channel:
+        """A connection to where that peer was found last. Raises Unresolvable."""
+        endpoint = self._book.endpoint(name)
+        if endpoint is None:
+            endpoint = await self._book.refresh(name, self._local.connection_timeout)
+        return transport.dial(endpoint, self._book.host(name), options(), self._local.tls)
+
+    def unanswered(self, name: Name) -> None:
+        """The peer did not answer: try another of its addresses next."""
+        self._book.unanswered(name)
+
+    def follow(self, members: tuple[Name, ...]) -> None:
+        """Dial new members and disconnect removed ones."""
+        self._local.members = members
+        for name in self._local.peers:
+            if name not in self._links:
+                self._links[name] = self._new_link(name)
+        for link in self._links.values():  # Those of removed members stay: transfers ask for them.
+            if link.peer_stream is not None and link.name not in members:
+                link.peer_stream.end("it is no member of the pool any more")
+        self._dial()
+
+    def close(self) -> None:
+        self._closing = True
+        for link in self._links.values():
+            if link.peer_stream is not None:
+                link.peer_stream.end("this daemon ends")
+
+    # --- Dialling ---
+
+    async def run(self) -> None:
+        """Keep a stream to every peer of higher priority, for ever."""
+        async with self._tasks:
+            self._runs = True
+            self._dial()
+            await asyncio.Event().wait()  # Members may be added.
+
+    def _dial(self) -> None:
+        for name in self._seniors() if self._runs else ():
+            if name not in self._dialling:
+                self._dialling.add(name)
+                self._tasks.create_task(
+                    self._keep_connected(self._links[name]), name=f"dial {name}"
+                )
+
+    def _seniors(self) -> tuple[Name, ...]:
+        members = self._local.members
+        return members[: members.index(self._local.me)]
+
+    async def _keep_connected(self, link: Link) -> None:
+        """Redial the peer for as long as it has a higher priority."""
+
+        def pause(state: RetryCallState) -> float:
+            refused = isinstance(failure_of(state), HandshakeRefused)
+            return REFUSED_SECONDS if refused else backoff(LONGEST_BACKOFF)(state)
+
+        failures = (Unreachable, Unresolvable, HandshakeRefused)
+        while not self._closing and link.name in self._seniors():
+            await redial(partial(self._connect, link), failures, pause)
+        self._dialling.discard(link.name)
+
+    async def _connect(self, link: Link) -> None:
+        """One connection. Raises Unresolvable, Unreachable, HandshakeRefused."""
+        if link.name not in self._seniors():
+            return
+        try:
+            await self._book.refresh(link.name, self._local.connection_timeout)
+            async with await self.channel(link.name) as channel:
+                await self._greet(link, channel)
+        except (Unreachable, Unresolvable) as error:
+            self._report_down(link, str(error))
+            raise
+        except HandshakeRefused as error:
+            self._refuse(error, link)
+            raise
+
+    async def _greet(self, link: Link, channel: grpc.aio.Channel) -> None:
+        endpoint = self._book.endpoint(link.name)
+        where = f"{endpoint.ip}:{endpoint.port}" if endpoint else link.name
+        call: Any = channel.stream_stream(WATCH)()
+        mine = self._greeting()
+        try:
+            async with asyncio.timeout(min(GREETING_SECONDS, self._local.connection_timeout)):
+                await transport.write(call, self._sealer.word(mine, b"", 0))
+                opened = await read_word(call)
+            greeting = self._verify_greeting(opened, where)
+            if opened.sender != link.name:
+                why = f"{opened.sender} answers at {where}; correct REPLICATION_LIST or DNS"
+                raise Unreachable(why)
+            stream = transcript((mine, opened.payload))
+            await transport.write(call, self._sealer.word(b"", stream, 0))
+        except TimeoutError:
+            self._book.unanswered(link.name)
+            raise Unreachable(f"no answer from {where}") from None
+        except StreamEnded as ended:
+            self._book.unanswered(link.name)
+            raise Unreachable(str(ended)) from None
+        except ProtocolError as error:
+            self._listener.refused("junk")
+            raise Unreachable(f"{where} does not speak our protocol: {error}") from None
+        lived = await self._run_stream(link, call, greeting, stream)
+        if lived < STEADY_SECONDS:
+            raise Unreachable(link.trouble)
+
+    # --- Accepting ---
+
+    async def accept(self, _requests: Any, context: Any) -> None:
+        """The Watch call; its messages are bytes."""
+        address = transport.caller(context)
+        if not address or self._closing:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "not accepting peers")
+            return
+        link: Link | None = None
+        try:
+            async with self._handshake_limit.within(GREETING_SECONDS, address):
+                mine, opened = await self._exchange_greetings(context)
+                link = self._links.get(opened.sender)
+                greeting = self._verify_greeting(opened, address)
+                self._local.admit(opened.sender, context, self._book.host(opened.sender))
+                stream = transcript((opened.payload, mine))
+                await self._check_proof(context, opened.sender, greeting, stream)
+        except (StreamEnded, ProtocolError, TimeoutError) as error:
+            self._listener.refused("junk")
+            why = str(error) or "no greeting in time"
+            self._log_refusal(f"{address} is refused: {why}")
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
+            return
+        except HandshakeRefused as error:
+            self._refuse(error, link)
+            return
+        self._book.found(opened.sender, address)
+        await self._run_stream(self._links[opened.sender], context, greeting, stream)
+
+    async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
+        """Read the caller's greeting and send ours. Raises StreamEnded, ProtocolError."""
+        mine = self._greeting()
+        opened = await read_word(context)
+        if opened.protocol == PROTOCOL:
+            wire.take_greeting(opened.payload)
+        await transport.write(context, self._sealer.word(mine, b"", 0))
+        return mine, opened
+
+    async def _check_proof(
+        self, context: Any, sender: Name, greeting: Greeting, stream: bytes
+    ) -> None:
+        """Check that the caller has the key and is no replay. Raises StreamEnded, ProtocolError."""
+        proof = await read_word(context)
+        if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
+            raise ProtocolError(
+                f"the greeting of {sender} was repeated by somebody else; or it is of before the"
+                f" first release (it says version {greeting.version}, we are {__version__}): then"
+                " install the same release on both"
+            )
+
+    # --- Dialling and accepting ---
+
+    def _greeting(self) -> bytes:
+        ours = self._local
+        nonce = secrets.token_bytes(NONCE)
+        greeting = Greeting(
+            __version__, ours.members, ours.roots, ours.life, nonce, compares_files=True
+        )
+        return wire.put_greeting(greeting)
+
+    def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
+        """Raises HandshakeRefused, ProtocolError."""
+        check_protocol(opened, where)
+        greeting = wire.take_greeting(opened.payload)
+        check_greeting(self._local, opened, greeting, where)
+        if not self._sealer.sealed(opened, b"", 0):
+            raise HandshakeRefused(
+                f"{opened.sender} at {where} has another key; make REPLICATION_KEY_FILE the same on"
+                " all members"
+            )
+        return greeting
+
+    async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
+        """Run the stream to its end and return its duration in seconds."""
+        peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
+        try:
+            await peer_stream.compare_files(greeting)
+        except (StreamEnded, ProtocolError) as error:
+            if link.peer_stream is None:
+                self._report_down(link, str(error))
+            return 0.0
+        if self._closing or link.name not in self._local.members:  # That happened meanwhile.
+            return 0.0
+        if link.peer_stream is not None:
+            link.peer_stream.end("a newer stream of the same daemon")
+        link.peer_stream, link.life = peer_stream, greeting.life
+        link.trouble, link.advert = "", None
+        link.log(f"the replication daemon of {link.name} is connected")
+        began = asyncio.get_running_loop().time()
+        self._listener.peer_up(link.name)
+        why = "the connection closed"
+        try:
+            why = await peer_stream.run(lambda advert: self._heard(link, advert))
+        finally:  # gRPC cancels the handler of a caller that is gone.
+            if link.peer_stream is peer_stream:
+                link.peer_stream = None
+                self._report_down(link, why or "the connection closed")
+        return asyncio.get_running_loop().time() - began
+
+    def _heard(self, link: Link, advert: Advert) -> None:
+        link.advert = advert
+        self._listener.heard(link.name, advert)
+
+    def _report_down(self, link: Link, because: str) -> None:
+        """Report a reason only when it changes, not at every attempt."""
+        if because != link.trouble and not self._closing:
+            link.trouble = because
+            link.log(f"the replication daemon of {link.name} is not connected: {because}")
+            self._listener.peer_down(link.name, because)
+
+    def _refuse(self, error: HandshakeRefused, link: Link | None) -> None:
+        """`link`: of the member that the peer claims to be. Its open stream is left alone."""
+        self._listener.refused("unwelcome")
+        if link is not None and link.peer_stream is None:
+            link.trouble = str(error)
+            self._listener.peer_down(link.name, link.trouble)
+        self._log_refusal(f"refused: {error}")

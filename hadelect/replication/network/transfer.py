@@ -1,0 +1,526 @@
+"""Transfers of versions between replication daemons: the rate limit, the sender, the receiver."""
+
+import asyncio
+import contextlib
+import dataclasses
+import itertools
+import time
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import aclosing
+from secrets import compare_digest
+from typing import Any, TypeVar
+
+import grpc
+import grpc.aio
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.versions import Lineage, Version
+from hadelect.core.vocabulary import Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files.disk import GoneError, StoreError, Worker
+from hadelect.replication.files.manifest import BlockRef, Refused
+from hadelect.replication.metrics import Metrics
+from hadelect.replication.network import wire
+from hadelect.replication.network.peers import HandshakeRefused, LocalMember, Peers
+from hadelect.replication.store.incoming import IncomingVersion
+from hadelect.replication.store.version_store import Store
+from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
+from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
+
+# --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
+#
+# 1. A piece waits for its share before it is sent. A new limit applies within a second.
+# 2. A small piece is sent at once and delays later ones instead. So a change of a few bytes
+#    does not wait for the gigabyte that another member gets.
+
+BURST_SECONDS = 0.1  # The allowance that a pause can save up.
+STEP_SECONDS = 1.0
+SMALL = 64 << 10  # Bytes.
+MAX_BACKLOG = 4 << 20  # Bytes. With a larger backlog, small pieces wait too.
+
+
+class RateLimit:
+    def __init__(self, limit: Callable[[], int]) -> None:
+        """`limit`: bytes per second now; 0 is none."""
+        self._limit = limit
+        self._asked = self._paid = 0.0  # Bytes, since the start.
+        self._at = 0.0  # Up to when the time is counted in `paid`.
+
+    async def take(self, size: int) -> None:
+        """Wait until `size` bytes may go."""
+        self._paid_by_now()  # First, so that a pause counts for at most one burst.
+        self._asked += size
+        mine = self._asked
+        allowed = MAX_BACKLOG if size <= SMALL else 0
+        try:
+            while True:
+                backlog = mine - self._paid_by_now() - allowed
+                if backlog <= 0:
+                    return
+                await asyncio.sleep(min(STEP_SECONDS, backlog / self._limit()))
+        except asyncio.CancelledError:
+            self._paid += size
+            raise
+
+    def _paid_by_now(self) -> float:
+        now, limit = asyncio.get_running_loop().time(), self._limit()
+        if limit:
+            earned = self._paid + (now - self._at) * limit
+            self._paid = min(earned, self._asked + BURST_SECONDS * limit)
+        else:
+            self._paid = self._asked
+        self._at = now
+        return self._paid
+
+
+# --- The sender: entries and blocks of a version, for other daemons ---
+#
+# 1. Only peers are answered (peers.py), each with at most UPLOADS at a time.
+# 2. A version is pinned while it is served; how long that may take is bounded.
+# 3. Memory is bounded by a few messages, whatever the size of the state.
+
+UPLOADS = 2  # At a time, to one peer.
+BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
+KEEPALIVE_SECONDS = 3.0  # While a part waits for the rate limit, send an empty one so often.
+LIST_BYTES = 64 << 10  # Of entries in one message: they are stored while the next ones are read.
+OPEN_COST = 16 << 10  # Bytes added per piece: opening a file takes as long as reading so many.
+MAX_WANTED = 256  # Pieces in one request: 256 MiB at most.
+
+Item = TypeVar("Item")
+
+
+class Busy(Exception):
+    """The peer has too many transfers running."""
+
+
+@frozen_struct
+class TransferDeps:
+    """The dependencies of Uploads and Downloads."""
+
+    store: Store
+    worker: Worker  # The store's.
+    upload_worker: Worker  # For the read-only view, so that no peer waits for a snapshot.
+    rate: RateLimit
+    rate_in: RateLimit
+    metrics: Metrics
+    packed: Callable[[], bool]  # REPLICATION_COMPRESSION.
+    lifetime: Callable[[], float]  # MAX_TRANSFER_LIFETIME.
+
+
+class Uploads:
+    """The Changes and Blocks calls of the Replication service."""
+
+    def __init__(self, ours: LocalMember, deps: TransferDeps, host: Callable[[Name], str]) -> None:
+        self._local = ours
+        self._deps = deps
+        self._host = host
+        self._running: Counter[Name] = Counter()
+        self._held: dict[Name, int | None] = {}  # The last version listed to each peer; pinned.
+
+    async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
+        """Yields serialized messages."""
+        async with self._admitted(request.asker, request.version, context, hold=True) as version:
+            asked = take_version(request.base) if request.HasField("base") else None
+            async with PartsAhead(self._deps, self._entries(version, asked)) as parts:
+                async for part in parts:
+                    yield part
+
+    def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
+        """Raises GoneError."""
+        read_only = self._deps.store.read_only
+        line = read_only.knows(version)
+        if line is None:
+            raise GoneError(f"version {version} is not kept here any more")
+        base = asked if asked is not None and read_only.knows(asked) is not None else None
+        source = read_only.changes(version, base)
+        part = pb.ChangesPart(
+            line=wire.put_line(line), mac=self._local.seal.of_line(line), base=put_version(base)
+        )
+        while not part.last:
+            batch = next_batch(source, LIST_BYTES, wire.weight)
+            part.entries.extend(map(wire.put_entry, batch))
+            part.last = not batch
+            yield part.SerializeToString()
+            part = pb.ChangesPart(last=part.last)
+
+    async def blocks(self, request: pb.BlocksRequest, context: Any) -> AsyncIterator[bytes]:
+        async with self._admitted(request.asker, request.version, context) as version:
+            if len(request.wanted) > MAX_WANTED:
+                raise Refused(f"{len(request.wanted)} pieces, at most {MAX_WANTED} at a time")
+            refs = [wire.take_ref(ref) for ref in request.wanted]
+            packed = request.zstd and self._deps.packed()
+            async with PartsAhead(self._deps, self._pieces(version, refs, packed=packed)) as parts:
+                async for part in parts:
+                    yield part
+
+    def _pieces(
+        self, version: Version, refs: Sequence[BlockRef], *, packed: bool
+    ) -> Iterator[bytes]:
+        """Raises GoneError, StoreError."""
+        source = self._deps.store.read_only.read(version, refs)
+        while found := next_batch(source, wire.PART_BYTES, lambda piece: len(piece) + OPEN_COST):
+            yield wire.put_pieces(found, packed=packed)
+
+    @contextlib.asynccontextmanager
+    async def _admitted(
+        self, asker: pb.Asker, asked: pb.Version, context: Any, *, hold: bool = False
+    ) -> AsyncIterator[Version]:
+        """Admit a request, pin its version, and turn errors into the call's status.
+
+        `hold`: keep the pin until this peer asks for another version, as the base of its changes.
+        """
+        code, why = grpc.StatusCode.OK, ""
+        try:
+            name = self._local.answerable(asker)
+            self._local.admit(name, context, self._host(name))
+            version = take_version(asked)
+            async with self._upload_slot(name), self._pinned(version, name if hold else None):
+                async with asyncio.timeout(self._deps.lifetime()):
+                    yield version
+        except HandshakeRefused as error:
+            code, why = grpc.StatusCode.PERMISSION_DENIED, str(error)
+        except (ProtocolError, Refused) as error:
+            code, why = grpc.StatusCode.INVALID_ARGUMENT, str(error)
+        except GoneError as error:
+            code, why = grpc.StatusCode.NOT_FOUND, str(error)
+        except StoreError as error:
+            code, why = grpc.StatusCode.INTERNAL, str(error)
+        except Busy as error:
+            code, why = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
+        except TimeoutError:
+            code, why = grpc.StatusCode.DEADLINE_EXCEEDED, "MAX_TRANSFER_LIFETIME is over"
+        if why:
+            self._deps.metrics.transfer("out", code.name.lower())
+            await context.abort(code, why)
+
+    @contextlib.asynccontextmanager
+    async def _upload_slot(self, name: Name) -> AsyncIterator[None]:
+        if self._running[name] >= UPLOADS:
+            raise Busy(f"{UPLOADS} transfers to {name} run already")
+        self._running[name] += 1
+        try:
+            yield
+        finally:
+            self._running[name] -= 1
+
+    @contextlib.asynccontextmanager
+    async def _pinned(self, version: Version, holder: Name | None) -> AsyncIterator[None]:
+        read_only, upload_worker = self._deps.store.read_only, self._deps.upload_worker
+        pins: list[int] = []  # Filled in the thread, so that a cancellation loses no pin.
+        try:
+            await upload_worker.do(lambda: pins.append(read_only.pin(version)))
+            yield
+        finally:
+            number = pins[0] if pins else None
+            if holder is not None and pins:
+                number, self._held[holder] = self._held.get(holder), number
+            if number is not None:
+                await asyncio.shield(upload_worker.do(lambda: read_only.unpin(number)))
+
+
+class PartsAhead:
+    """Makes the next part while the last one is on its way."""
+
+    def __init__(self, deps: TransferDeps, source: Iterator[bytes]) -> None:
+        self._deps = deps
+        self._source = source
+        self._throttled = False
+        self._next: asyncio.Task[bytes | None] | None = None
+
+    async def __aenter__(self) -> AsyncIterator[bytes]:
+        self._begin()
+        return self._parts()
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._next is not None:
+            self._next.cancel()
+            await asyncio.gather(self._next, return_exceptions=True)
+
+    def _begin(self) -> "asyncio.Task[bytes | None]":
+        self._next = asyncio.get_running_loop().create_task(self._make_part())
+        return self._next
+
+    async def _make_part(self) -> bytes | None:
+        """Make the next part and wait for the rate limit."""
+        part = await self._deps.upload_worker.do(lambda: next(self._source, None))
+        self._throttled = True
+        if part is not None:
+            await self._deps.rate.take(len(part))
+        self._throttled = False
+        return part
+
+    async def _parts(self) -> AsyncIterator[bytes]:
+        """Yields empty keepalive parts while the rate limit delays, but not if the disk hangs."""
+        assert self._next is not None
+        while True:
+            done, _ = await asyncio.wait((self._next,), timeout=KEEPALIVE_SECONDS)
+            if done:
+                part = self._next.result()
+                if part is None:
+                    return
+                self._begin()
+                self._deps.metrics.sent(len(part))
+                yield part
+            elif self._throttled:
+                yield b""
+
+
+def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
+    """The next items, up to about `size` bytes or one second of work. Empty at the end."""
+    batch: list[Item] = []
+    total, until = 0, time.monotonic() + BATCH_SECONDS
+    for item in source:
+        batch.append(item)
+        total += weigh(item)
+        if total >= size or time.monotonic() >= until:
+            break
+    return batch
+
+
+# --- The receiver: the entries of a version, then the missing blocks ---
+#
+# 1. Everything is checked: the version by its seal, the entries by the version's digest, each
+#    block by its own (the store checks those two). Any error ends the transfer.
+# 2. An interrupted transfer resumes where it stopped.
+# 3. A transfer ends after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
+# 4. Memory is bounded by a few messages, whatever the size of the state.
+# 5. A running catch-up finishes first; otherwise its files would have to be read again.
+
+CHANGES = "/hadelect.v1.Replication/Changes"
+BLOCKS = "/hadelect.v1.Replication/Blocks"
+IDLE_SECONDS = 15.0  # A rate-limited sender sends something every KEEPALIVE_SECONDS.
+REQUEST_BYTES = 32 * 1024  # Of the paths in one request for blocks.
+
+Blocks = list[tuple[BlockRef, bytes | memoryview]]
+
+
+class PeerError(Exception):
+    """The peer does not answer, or sent invalid data."""
+
+
+@dataclasses.dataclass(slots=True)
+class Progress:
+    source: Name
+    version: Version
+    began: float  # Of the loop's clock.
+    got: int = 0  # Bytes of content.
+    of: int = 0  # 0: not known yet.
+
+    @property
+    def percent(self) -> int:
+        return min(100, 100 * self.got // self.of) if self.of else 0
+
+
+class Downloads:
+    """One at a time, as the policy asks for them."""
+
+    def __init__(self, ours: LocalMember, peers: Peers, deps: TransferDeps) -> None:
+        self._local = ours
+        self._peers = peers
+        self._deps = deps
+        self.progress: Progress | None = None
+        self.changed: Callable[[], None] = lambda: None
+
+    async def fetch(self, source: Name, line: Lineage) -> None:
+        """Fetch, verify and sync a version. Raises PeerError, GoneError, StoreError."""
+        began = asyncio.get_running_loop().time()
+        self.progress = Progress(source, line.version, began)
+        result = "failed"
+        try:
+            await self._bounded(source, line)
+            result = "ok"
+        except (Refused, ProtocolError) as error:
+            self._deps.metrics.refused("transfer")
+            result = "refused"
+            raise PeerError(f"what {source} sent of {line.version} is refused: {error}") from None
+        except Unresolvable as error:
+            raise PeerError(str(error)) from None
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.NOT_FOUND:
+                raise GoneError(f"{source}: {error.details()}") from None
+            if error.code() is grpc.StatusCode.UNAVAILABLE:
+                self._peers.unanswered(source)
+            raise PeerError(f"{source}: {reason(error)}") from None
+        except STREAM_ERRORS as error:
+            raise PeerError(f"{source}: {reason(error)}") from None
+        finally:
+            self.progress = None
+            self._deps.metrics.transfer("in", result)
+            self.changed()
+
+    async def _bounded(self, source: Name, line: Lineage) -> None:
+        limit = self._deps.lifetime()
+        try:
+            async with asyncio.timeout(limit):
+                await self._fetch(source, line)
+        except TimeoutError:
+            raise PeerError(
+                f"{line.version} from {source} took longer than MAX_TRANSFER_LIFETIME"
+                f" ({limit:g} s); it goes on where it stopped"
+            ) from None
+
+    async def _fetch(self, source: Name, line: Lineage) -> None:
+        worker = self._deps.worker
+        life = self._peers.life(source)
+        if not life:
+            raise PeerError(f"{source} is not connected: {self._peers.trouble(source)}")
+        asker = self._local.asker(life)
+        with contextlib.suppress(StoreError):  # CatchUpTask reports it.
+            while await worker.do(self._deps.store.catch_up):
+                pass
+        async with await self._peers.channel(source) as channel:
+            incoming = await self._entries(channel, asker, line)
+            try:
+                await self._missing(channel, asker, incoming, line)
+                await worker.do(incoming.complete)
+            finally:
+                await asyncio.shield(worker.do(incoming.close))
+
+    # --- Entries ---
+
+    async def _entries(
+        self, channel: grpc.aio.Channel, asker: pb.Asker, line: Lineage
+    ) -> IncomingVersion:
+        held = self._deps.store.held
+        base = held.version if held is not None else None
+        request = pb.ChangesRequest(
+            asker=asker, version=put_version(line.version), base=put_version(base)
+        )
+        incoming: IncomingVersion | None = None
+        ended = whole = False
+        try:
+            async with aclosing(read_ahead(self._answers(channel, CHANGES, request))) as answers:
+                async for data in answers:
+                    part = wire.parsed(pb.ChangesPart, data, 4 * LIST_BYTES)
+                    if incoming is None:
+                        incoming = await self._begin(part, line, base)
+                    await self._take_entries(incoming, part)
+                    ended = part.last
+            if incoming is None or not ended:
+                raise Refused("its entries break off")
+            whole = True
+            return incoming
+        finally:
+            if incoming is not None and not whole:
+                await asyncio.shield(self._deps.worker.do(incoming.close))
+
+    async def _begin(
+        self, part: pb.ChangesPart, line: Lineage, base: Version | None
+    ) -> IncomingVersion:
+        if wire.take_line(part.line) != line:
+            raise Refused("another version than the one asked for")
+        if not compare_digest(part.mac, self._local.seal.of_line(line)):
+            raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+        used = take_version(part.base) if part.HasField("base") else None
+        if used is not None and used != base:
+            raise Refused("relative to a version that is not the one named")
+        store = self._deps.store
+        return await self._deps.worker.do(lambda: store.receive(line, used))
+
+    async def _take_entries(self, incoming: IncomingVersion, part: pb.ChangesPart) -> None:
+        changes = [wire.take_entry(entry) for entry in part.entries]
+
+        def take() -> None:
+            for change in changes:
+                incoming.entry(change)
+
+        await self._deps.worker.do(take)
+
+    # --- Blocks ---
+
+    async def _missing(
+        self, channel: grpc.aio.Channel, asker: pb.Asker, incoming: IncomingVersion, line: Lineage
+    ) -> None:
+        worker = self._deps.worker
+        wanted = await worker.do(lambda: BlockRequests(incoming))
+        assert self.progress is not None
+        self.progress.of = incoming.bytes_missing
+        request = pb.BlocksRequest(asker=asker, version=put_version(line.version), zstd=True)
+        async with aclosing(read_ahead(self._blocks(channel, request, wanted))) as parts:
+            async for part in parts:
+                await self._put(incoming, part)
+
+    async def _blocks(
+        self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
+    ) -> AsyncGenerator[Blocks, None]:
+        """A request is listed early: later, the store's thread is busy with the part before it."""
+        following = await self._deps.worker.do(wanted.next)
+        while refs := following:
+            following, is_listed = [], False
+            request.ClearField("wanted")
+            request.wanted.extend(map(wire.put_ref, refs))
+            async with aclosing(self._answers(channel, BLOCKS, request)) as answers:
+                async for data in answers:
+                    if not is_listed:
+                        following, is_listed = await self._deps.worker.do(wanted.next), True
+                    found = wire.take_pieces(data, refs)
+                    yield list(zip(refs, found, strict=False))
+                    refs = refs[len(found) :]
+            if refs:
+                raise Refused(f"its blocks break off, {len(refs)} pieces are missing")
+
+    async def _put(self, incoming: IncomingVersion, part: Blocks) -> None:
+        await self._deps.worker.do(lambda: incoming.blocks(part))
+        assert self.progress is not None
+        self.progress.got += sum(len(data) for _, data in part)
+        self.changed()
+
+    # --- Entries and blocks ---
+
+    async def _answers(
+        self, channel: grpc.aio.Channel, method: str, request: Any
+    ) -> AsyncGenerator[bytes, None]:
+        """The messages of the answer. Raises PeerError, and what gRPC raises."""
+        ask: Any = channel.unary_stream(method)
+        call = ask(request.SerializeToString())
+        try:
+            while isinstance(data := await _next_of(call), bytes):
+                if data:  # Otherwise it is a keepalive.
+                    self._deps.metrics.got(len(data))
+                    await self._deps.rate_in.take(len(data))
+                    yield data
+        finally:
+            call.cancel()
+
+
+async def read_ahead(source: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
+    """Fetches the next item while the caller stores this one, so both daemons work at once."""
+    reading = asyncio.ensure_future(anext(source, None))
+    try:
+        while (item := await reading) is not None:
+            reading = asyncio.ensure_future(anext(source, None))
+            yield item
+    finally:
+        reading.cancel()
+        await asyncio.gather(reading, return_exceptions=True)
+        await source.aclose()
+
+
+async def _next_of(call: Any) -> Any:
+    """Raises PeerError, and what gRPC raises."""
+    try:
+        async with asyncio.timeout(IDLE_SECONDS):
+            return await call.read()
+    except TimeoutError:
+        raise PeerError(f"it sent nothing for {IDLE_SECONDS:g} s") from None
+
+
+class BlockRequests:
+    """Splits the missing blocks into requests. Used only in the store's thread."""
+
+    def __init__(self, incoming: IncomingVersion) -> None:
+        """Copies the local blocks first, which may take long. Raises Refused, StoreError."""
+        self._refs: Iterator[BlockRef] = incoming.missing()
+        self._first = list(itertools.islice(self._refs, 1))
+
+    def next(self) -> list[BlockRef]:
+        batch, self._first = self._first, []
+        size = sum(len(ref.path) for ref in batch)
+        while len(batch) < MAX_WANTED and size < REQUEST_BYTES:
+            ref = next(self._refs, None)
+            if ref is None:
+                break
+            batch.append(ref)
+            size += len(ref.path) + 16
+        return batch

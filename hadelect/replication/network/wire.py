@@ -1,0 +1,431 @@
+"""Encodes, decodes and checks the messages between replication daemons, and those from HAD.
+
+1. A malformed message raises ProtocolError with the reason, and never crashes the daemon.
+2. Unknown fields are ignored, so that a later release can add some.
+"""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+import zstandard
+from google.protobuf.message import DecodeError, Message
+
+from hadelect.config import values
+from hadelect.config.errors import Refused as NoAddress
+from hadelect.config.model import Address
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.events import Advert
+from hadelect.core.versions import ENDS_KEPT, Break, Lineage, TermEnd, break_cause
+from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
+from hadelect.runtime.net.wire import (
+    MAX_NUMBER,
+    MAX_TEXT,
+    ProtocolError,
+    bounded,
+    put_version,
+    take_version,
+    text,
+)
+
+# The protocol between daemons, and with the local HAD. It stays 1 as long as members of 438c4c2 are
+# to be upgraded one by one: that release refuses any other. It treats a later release as follows
+# (tests/formats/test_stream_samples.py runs its code):
+# - It ignores unknown fields, answers an unknown method with UNIMPLEMENTED, and does not read
+#   `said` of the message that proves the key. HAD and its daemon also ignore unknown messages (the
+#   `oneof` of FromHad and ToHad).
+# - It ends the stream at another kind of Spoken, at messages in another order or with another seal,
+#   at more than MAX_BYTES, and at numbers, names and texts beyond their limits. It refuses an
+#   unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
+# - So change the order, the seals or the meaning of a field only with a peer that announces support
+#   in a new field of its Greeting.
+PROTOCOL = 1
+MAX_BYTES = 64 * 1024  # Of one Word or one FromHad.
+NONCE = 16  # Bytes of a nonce, and of `life`, the random id of a process.
+MAX_ACCOUNTS = 32  # More are not compared.
+
+
+@frozen_struct
+class Greeting:
+    """The first message of a stream, with the settings that both sides must share."""
+
+    version: str  # Of the software.
+    members: tuple[str, ...]
+    roots: int
+    life: bytes
+    nonce: bytes = b""
+    compares_files: bool = False  # 0.2.0 and earlier do not.
+
+
+@frozen_struct
+class Account:
+    """A user or a group of one machine."""
+
+    name: str
+    number: int
+    is_group: bool
+
+
+@frozen_struct
+class Envelope:
+    """A parsed pb.Word. Its seal is not checked yet, since that depends on the stream."""
+
+    pool: str
+    sender: Name
+    protocol: int
+    seal: bytes
+    payload: bytes
+
+
+Parsed = TypeVar("Parsed", bound=Message)
+
+
+def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
+    """Raises ProtocolError."""
+    if len(data) > limit:
+        raise ProtocolError(f"{len(data)} bytes, at most {limit} are allowed")
+    try:
+        return kind.FromString(data)
+    except DecodeError:
+        raise ProtocolError(f"not a {kind.__name__} of hadelect") from None
+
+
+# --- Lines ---
+
+
+def put_line(line: Lineage | None) -> pb.Line | None:
+    if line is None:
+        return None
+    ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in line.ends]
+    message = pb.Line(version=put_version(line.version), ends=ends, store=line.store)
+    if last := line.last_break:
+        message.last_break.CopyFrom(
+            pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
+        )
+    return message
+
+
+def take_line(message: pb.Line) -> Lineage:
+    if not message.HasField("version"):
+        raise ProtocolError("a line without a version")
+    version = take_version(message.version)
+    if len(message.ends) > ENDS_KEPT:
+        raise ProtocolError(f"a line of {len(message.ends)} ends, at most {ENDS_KEPT} are allowed")
+    ends = tuple(
+        TermEnd(
+            Term(bounded(end.term, "term", MAX_NUMBER)),
+            bounded(end.sequence, "sequence", MAX_NUMBER),
+            bounded(end.store, "store", MAX_NUMBER),
+        )
+        for end in message.ends
+    )
+    places = [(end.term, end.sequence) for end in ends] + [version.place]
+    if any(later <= earlier for earlier, later in itertools.pairwise(places)):
+        raise ProtocolError("the ends of a line are not in their order")
+    last = take_break(message.last_break) if message.HasField("last_break") else None
+    if last is not None and last.place > version.place:
+        raise ProtocolError("the last break of a line comes after its version")
+    return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last)
+
+
+def take_break(message: pb.Break) -> Break:
+    term = Term(bounded(message.term, "term", MAX_NUMBER))
+    return Break(
+        term, bounded(message.sequence, "sequence", MAX_NUMBER), break_cause(message.cause)
+    )
+
+
+# --- From HAD ---
+
+
+@frozen_struct
+class Members:
+    """The members of the pool, and where their replication daemons listen."""
+
+    daemons: tuple[Address, ...]  # Each under the name of its member, in the members' order.
+    seats: tuple[int, ...]
+
+
+def take_daemons(message: pb.Daemons) -> Members:
+    """Raises ProtocolError."""
+    seats = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
+    daemons = tuple([take_daemon(one) for one in message.daemons])
+    if len(set(seats)) < len(seats) or len({one.name for one in daemons}) < len(seats):
+        raise ProtocolError("two members with one name or seat")
+    return Members(daemons, seats)
+
+
+def take_daemon(message: pb.Daemon) -> Address:
+    try:
+        at = values.address(text(message.address, "address"))
+    except NoAddress as refused:
+        raise ProtocolError(str(refused)) from None
+    return Address(text(message.member, "member"), at.host, at.port)
+
+
+# --- Between daemons ---
+
+
+def open_word(data: object) -> Envelope:
+    """Raises ProtocolError."""
+    assert isinstance(data, bytes)
+    word = parsed(pb.Word, data)
+    sender = Name(text(word.sender, "sender"))
+    return Envelope(text(word.pool, "pool"), sender, word.protocol, word.seal, word.said)
+
+
+def put_greeting(greeting: Greeting) -> bytes:
+    message = pb.Greeting(
+        version=greeting.version,
+        members=greeting.members,
+        roots=greeting.roots,
+        life=greeting.life,
+        nonce=greeting.nonce,
+        compares_files=greeting.compares_files,
+    )
+    return pb.Spoken(greeting=message).SerializeToString()
+
+
+def take_greeting(message: bytes) -> Greeting:
+    """Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, message)
+    if spoken.WhichOneof("words") != "greeting":
+        raise ProtocolError("the first message is not a greeting")
+    greeting = spoken.greeting
+    if len(greeting.life) != NONCE or len(greeting.nonce) != NONCE:
+        raise ProtocolError(f"life and nonce are {NONCE} bytes each")
+    members = tuple(text(name, "member") for name in greeting.members)
+    version = text(greeting.version, "version")
+    life, nonce = greeting.life, greeting.nonce
+    return Greeting(version, members, greeting.roots, life, nonce, greeting.compares_files)
+
+
+def put_markers(*, answer: bool) -> bytes:
+    return pb.Spoken(markers=answer).SerializeToString()
+
+
+def take_markers(message: bytes) -> bool:
+    """Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, message)
+    if spoken.WhichOneof("words") != "markers":
+        raise ProtocolError("no answer about the marker files")
+    return spoken.markers
+
+
+def put_accounts(accounts: Sequence[Account]) -> bytes:
+    """To be appended to an advert: protobuf reads both as one message."""
+    message = [
+        pb.Account(name=one.name, number=one.number, is_group=one.is_group)
+        for one in accounts[:MAX_ACCOUNTS]
+        if one.name.isprintable() and 0 < len(one.name) <= MAX_TEXT
+    ]
+    return pb.Spoken(accounts=pb.Accounts(accounts=message)).SerializeToString()
+
+
+def take_accounts(message: bytes) -> tuple[Account, ...] | None:
+    """Those beside an advert; None = there are none. Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, message)
+    if not spoken.HasField("accounts"):
+        return None
+    listed = spoken.accounts.accounts[:MAX_ACCOUNTS]
+    return tuple(Account(text(one.name, "account"), one.number, one.is_group) for one in listed)
+
+
+def put_advert(advert: Advert) -> bytes:
+    message = pb.Advert(
+        line=put_line(advert.line),
+        known=put_version(advert.known),
+        leads=advert.leads,
+        sure=advert.sure,
+        age_ms=advert.age_ms,
+        idle_ms=advert.idle_ms,
+        others=advert.highest_foreign,
+        wrote=advert.wrote,
+        clean=advert.clean,
+        sent_at=advert.sent_at,
+        asks=advert.asks,
+        echoes=advert.echoes,
+    )
+    return pb.Spoken(advert=message).SerializeToString()
+
+
+def sent_at(advert: pb.Advert) -> Millis | None:
+    if not advert.HasField("sent_at"):
+        return None
+    return Millis(bounded(advert.sent_at, "sent_at", MAX_NUMBER))
+
+
+def take_advert(message: bytes) -> Advert:
+    """Raises ProtocolError."""
+    spoken = parsed(pb.Spoken, message)
+    if spoken.WhichOneof("words") != "advert":
+        raise ProtocolError("neither a greeting nor an advert")
+    advert = spoken.advert
+    return Advert(
+        line=take_line(advert.line) if advert.HasField("line") else None,
+        known=take_version(advert.known) if advert.HasField("known") else None,
+        leads=Term(bounded(advert.leads, "leads", MAX_NUMBER)),
+        sure=advert.sure,
+        age_ms=Millis(bounded(advert.age_ms, "age_ms", MAX_NUMBER)),
+        idle_ms=Millis(bounded(advert.idle_ms, "idle_ms", MAX_NUMBER)),
+        highest_foreign=Term(bounded(advert.others, "others", MAX_NUMBER)),
+        wrote=Term(bounded(advert.wrote, "wrote", MAX_NUMBER)),
+        clean=advert.clean,
+        sent_at=sent_at(advert),
+        asks=bounded(advert.asks, "asks", MAX_NUMBER),
+        echoes=bounded(advert.echoes, "echoes", MAX_NUMBER),
+    )
+
+
+# --- Entries and blocks of a version ---
+#
+# Those from a peer are checked here or in the store.
+#
+# 1. Unpacked data is never larger than requested, whatever the packed form claims.
+# 2. Blocks are copied as rarely as possible; protobuf would copy three times on either side.
+
+PART_BYTES = 2 << 20  # About what one message carries.
+PIECES = b"\x0a"  # The protobuf tag of BlocksPart's `pieces`.
+MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message ends with the piece that fills it.
+TOO_LONG = 1 << 60  # More than a message can have.
+LEVEL = 1  # Of zstd: faster than most disks and networks.
+
+
+def put_entry(change: EntryChange) -> pb.EntryChange:
+    return pb.EntryChange(
+        root=change.root,
+        path=change.path,
+        kind=change.kind.value,  # type: ignore[arg-type]  # Its numbers are the wire's.
+        mode=change.mode,
+        uid=change.uid,
+        gid=change.gid,
+        size=change.size,
+        mtime_ns=change.mtime_ns,
+        target=change.target,
+        first=change.first,
+        blocks=change.blocks,
+        more=change.more,
+    )
+
+
+def take_entry(message: pb.EntryChange) -> EntryChange:
+    """Checks only the form; the store checks the values. Raises Refused."""
+    try:
+        kind = Kind(message.kind)
+    except ValueError:
+        raise Refused(f"entry {message.path[:200]!r}: kind {message.kind}") from None
+    return EntryChange(
+        root=message.root,
+        path=message.path,
+        kind=kind,
+        mode=message.mode,
+        uid=message.uid,
+        gid=message.gid,
+        size=message.size,
+        mtime_ns=message.mtime_ns,
+        target=message.target,
+        first=message.first,
+        blocks=message.blocks,
+        more=message.more,
+    )
+
+
+def put_ref(ref: BlockRef) -> pb.BlockRef:
+    return pb.BlockRef(root=ref.root, path=ref.path, index=ref.index, count=ref.count)
+
+
+def take_ref(message: pb.BlockRef) -> BlockRef:
+    """Raises Refused."""
+    if not 1 <= message.count <= RUN:
+        raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
+    return BlockRef(message.root, message.path, message.index, message.count)
+
+
+def weight(change: EntryChange) -> int:
+    """About how many bytes it takes in a message."""
+    return 64 + len(change.path) + len(change.blocks) + len(change.target)
+
+
+def put_pieces(pieces: Sequence[bytes], *, packed: bool) -> bytes:
+    """A BlocksPart, packed only if that makes it smaller."""
+    if packed:
+        whole = b"".join(pieces)
+        small = zstandard.ZstdCompressor(level=LEVEL).compress(whole)
+        if len(small) < len(whole):
+            sizes = [len(piece) for piece in pieces]
+            return pb.BlocksPart(packed=small, sizes=sizes).SerializeToString()
+    return b"".join(part for piece in pieces for part in (PIECES, _varint(len(piece)), piece))
+
+
+def _varint(number: int) -> bytes:
+    found = bytearray()
+    while number > 0x7F:
+        found.append(number & 0x7F | 0x80)
+        number >>= 7
+    return bytes((*found, number))
+
+
+def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memoryview]:
+    """The pieces of a BlocksPart, which answer the first refs of `asked`. Raises Refused."""
+    pieces = _plain(data)
+    if pieces is None:
+        part = _parsed(data)
+        pieces = list(_unpacked(part, asked) if part.packed else part.pieces)
+    if not pieces:
+        raise Refused("a message without blocks")
+    if len(pieces) > len(asked):
+        raise Refused(f"{len(pieces)} pieces where {len(asked)} were asked for")
+    for piece, ref in zip(pieces, asked, strict=False):
+        if len(piece) > ref.count * BLOCK:
+            raise Refused(f"{len(piece)} bytes for {ref.count} blocks of {ref.path[:200]!r}")
+    return pieces
+
+
+def _plain(data: bytes) -> list[bytes | memoryview] | None:
+    """The pieces, without a copy; None if the message contains anything else."""
+    view, at = memoryview(data), 0
+    found: list[bytes | memoryview] = []
+    while data[at : at + 1] == PIECES:
+        length, start = _length(data[at + 1 : at + 5])
+        at += 1 + start + length
+        found.append(view[at - length : at])
+    return found if at == len(data) else None
+
+
+def _length(varint: bytes) -> tuple[int, int]:
+    """The number that these bytes begin with, and how many of them it takes."""
+    number = 0
+    for used, byte in enumerate(varint):
+        number |= (byte & 0x7F) << 7 * used
+        if byte <= 0x7F:
+            return number, used + 1
+    return TOO_LONG, 0
+
+
+def _parsed(data: bytes) -> pb.BlocksPart:
+    try:
+        return pb.BlocksPart.FromString(data)
+    except DecodeError:
+        raise Refused("not a BlocksPart of hadelect") from None
+
+
+def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]:
+    total = sum(part.sizes)
+    allowed = min(MAX_UNPACKED, sum(ref.count for ref in asked[: len(part.sizes)]) * BLOCK)
+    if total > allowed:
+        raise Refused(f"{total} bytes are said to be packed, {allowed} at most were expected")
+    try:
+        frame = zstandard.get_frame_parameters(part.packed)
+        if frame.content_size != total:
+            raise Refused("the packed data does not have the stated length")
+        whole = zstandard.ZstdDecompressor().decompress(part.packed, max_output_size=total)
+    except zstandard.ZstdError as error:
+        raise Refused(f"the packed data cannot be unpacked: {error}") from None
+    if len(whole) != total:
+        raise Refused("the packed data does not have the stated length")
+    at = 0
+    for size in part.sizes:
+        yield whole[at : at + size]
+        at += size

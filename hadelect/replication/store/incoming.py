@@ -1,0 +1,386 @@
+"""Receives a version: first its entries (the manifest), then its blocks.
+
+1. A manifest is used only if all of it matches the version's digest, and a block only if it
+   matches its digest in the manifest.
+2. The live files are not changed. Their blocks are used only if they match the catalog.
+"""
+
+import os
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator
+
+from hadelect.core.frozen import replace
+from hadelect.core.versions import Lineage
+from hadelect.replication.files import disk
+from hadelect.replication.files.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
+from hadelect.replication.files.disk import StoreError, store_error
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    DIGEST,
+    ZERO_BLOCK,
+    ZERO_DIGEST,
+    BlockRef,
+    EntryChange,
+    Kind,
+    Refused,
+    check_entry,
+    digest_of,
+    digests_of,
+    header_hash,
+    length_of,
+)
+from hadelect.replication.store.shadow import WRITEBACK_BYTES, Shadow
+from hadelect.replication.store.store_parts import StoreParts
+
+# --- Blocks of the new version that the live files have already ---
+
+LARGE = 1 << 20  # Bytes: to look for smaller files costs more than to fetch them.
+
+FILTER_SLOTS = (
+    1 << 20
+)  # Slots of the filter before the index. More digests cause more needless queries.
+
+
+def _slot(digests: bytes, at: int) -> int:
+    return int.from_bytes(digests[at : at + 4]) % FILTER_SLOTS
+
+
+class LocalBlocks:
+    """Finds a block at the same offset of the same live file; for a large new file, anywhere."""
+
+    def __init__(self, parts: StoreParts) -> None:
+        self._parts = parts
+        self._rows = parts.reader.rows
+        self._number = parts.catalog.live_number
+        self._filter = bytearray()  # By a digest's first bytes: 1 if it may be in the index.
+        self._of: tuple[int, bytes] | None = None
+        self._row: Row | None = None
+        self._chunk = (-1, b"")
+
+    def close(self) -> None:
+        self._parts.catalog.db.execute("DROP TABLE IF EXISTS temp.local")
+
+    def find(self, row: Row, index: int, digest: bytes) -> bytes | None:
+        if digest == ZERO_DIGEST:
+            return ZERO_BLOCK
+        if self._number == NOTHING:
+            return None
+        if self._of != (row.root, row.path):
+            self._of = row.root, row.path
+            self._row = self._rows.at(self._number, row.root, row.path)
+            self._chunk = -1, b""
+        same = self._row
+        if same is not None and same.kind == Kind.FILE:
+            if self._chunk[0] != index // CHUNK:
+                chunk = index // CHUNK
+                self._chunk = chunk, self._rows.chunk(same.file, self._number, chunk)
+            at = index % CHUNK * DIGEST
+            if self._chunk[1][at : at + DIGEST] != digest:
+                return None
+            return self._read(same.root, same.path, index, digest)
+        return self._anywhere(digest) if row.size >= LARGE else None
+
+    def _read(self, root: int, path: bytes, index: int, digest: bytes) -> bytes | None:
+        data = self._parts.reader.live(BlockRef(root, path, index), (index + 1) * BLOCK)
+        for length in {len(data), *self._lengths(root, path, index)}:
+            if digest_of(data[:length]) == digest:
+                return data[:length]
+        return None
+
+    def _lengths(self, root: int, path: bytes, index: int) -> list[int]:
+        row = self._rows.at(self._number, root, path)
+        return [length_of(BlockRef(root, path, index), row.size)] if row is not None else []
+
+    def _anywhere(self, digest: bytes) -> bytes | None:
+        db = self._parts.catalog.db
+        if not self._filter:
+            self._filter = bytearray(FILTER_SLOTS)
+            db.execute("CREATE TEMP TABLE local(digest PRIMARY KEY, root, path, number)")
+            for row in self._rows.of(self._number):
+                for start, digests in self._rows.digests(row.file, self._number):
+                    for at in range(0, len(digests), DIGEST):
+                        self._filter[_slot(digests, at)] = 1
+                    db.executemany(
+                        "INSERT OR IGNORE INTO local VALUES (?, ?, ?, ?)",
+                        (
+                            (digests[at : at + DIGEST], row.root, row.path, start + at // DIGEST)
+                            for at in range(0, len(digests), DIGEST)
+                        ),
+                    )
+        if not self._filter[_slot(digest, 0)]:  # Saves a query for most blocks.
+            return None
+        query = "SELECT root, path, number FROM local WHERE digest = ?"
+        found = db.execute(query, (digest,)).fetchone()
+        if found is None:
+            return None
+        root, path, index = found
+        return self._read(root, path, index, digest)
+
+
+# --- The version ---
+
+
+class IncomingVersion:
+    """Received blocks stay on disk. If the same version is received again, even after a crash, they
+    are not requested again.
+    """
+
+    def __init__(
+        self, parts: StoreParts, line: Lineage, base: int | None, on_complete: Callable[[], None]
+    ) -> None:
+        """`base`: the number of the version that the changes are relative to; None: to nothing.
+
+        `on_complete` is called once it is complete.
+        """
+        self.line = line
+        self._on_complete = on_complete
+        self.bytes_missing = 0  # Bytes still to be received; valid after missing() was called.
+        self._parts = parts
+        self._relative = base is not None
+        self._db = parts.catalog.db
+        self._db.execute("DROP TABLE IF EXISTS temp.named")
+        self._db.execute("DROP TABLE IF EXISTS temp.wanted")
+        self._db.execute(
+            "CREATE TEMP TABLE named(root INTEGER, path BLOB, PRIMARY KEY (root, path))"
+        )
+        self._db.execute(
+            "CREATE TEMP TABLE wanted("
+            "root, path, first, count, here, PRIMARY KEY(root, path, first))"
+        )
+        parts.catalog.begin()
+        self._draft = Draft(parts.catalog)
+        if base is not None:
+            self._draft.back_to(base)
+        self._file: tuple[FileDraft, EntryChange] | None = None
+        self._shadow: Shadow | None = None  # Set when the manifest is complete.
+        self._local: LocalBlocks | None = None
+        self._open: tuple[int, bytes, int] | None = None  # The file that is written to.
+        self._unwritten = 0
+        self._closed = False
+
+    # --- The manifest ---
+
+    def entry(self, change: EntryChange) -> None:
+        """Add the next entry, in the order of changes(). Raises Refused if it is invalid."""
+        assert self._shadow is None, "entries come before blocks"
+        check_entry(change, len(self._parts.roots))
+        if self._file is not None:
+            self._continue_file(change)
+            return
+        try:
+            query = "INSERT INTO named VALUES (?, ?)"
+            self._db.execute(query, (change.root, change.path))
+        except sqlite3.IntegrityError:
+            raise Refused(f"entry {change.path[:200]!r} is there twice") from None
+        match change.kind:
+            case Kind.GONE:
+                self._gone(change)
+            case Kind.FILE:
+                file = FileDraft(self._draft, change.root, change.path)
+                file.blocks(change.first, change.blocks)
+                self._file = file, change
+                if not change.more:
+                    self._end_file()
+            case _:
+                self._draft.put(change, header_hash(change).digest(), 0, None)
+
+    def _gone(self, change: EntryChange) -> None:
+        row = self._draft.at(change.root, change.path)
+        if row is None or not self._relative:
+            raise Refused(f"entry {change.path[:200]!r} is gone, and was never here")
+        self._draft.drop(row)
+
+    def _continue_file(self, change: EntryChange) -> None:
+        assert self._file is not None
+        file, last = self._file
+        header = replace(change, first=last.first, blocks=last.blocks, more=True)
+        if header != last or change.first < last.first + len(last.blocks) // DIGEST:
+            raise Refused(f"entry {last.path[:200]!r} has parts that do not fit together")
+        file.blocks(change.first, change.blocks)
+        self._file = file, replace(change, more=True)
+        if not change.more:
+            self._end_file()
+
+    def _end_file(self) -> None:
+        assert self._file is not None
+        file, change = self._file
+        self._file = None
+        file.end(replace(change, first=0, blocks=b"", more=False), None)
+
+    # --- Find the missing blocks ---
+
+    def missing(self) -> Iterator[BlockRef]:
+        """The blocks to request, in runs of up to 16. Call it after the last entry.
+
+        The first call checks the version's digest (Refused) and the free space (StoreError), and
+        copies the blocks that this disk has. Later calls list the blocks that are still missing.
+        """
+        if self._shadow is None:
+            try:
+                self._plan()
+            except OSError as error:
+                raise store_error("the shadow of STATE_FILE", error) from error
+        after: tuple[int, bytes, int] = (-1, b"", 0)
+        while True:
+            page = self._db.execute(
+                "SELECT root, path, first, count FROM wanted WHERE NOT here "
+                "AND (root, path, first) > (?, ?, ?) ORDER BY root, path, first LIMIT 500",
+                after,
+            ).fetchall()
+            if not page:
+                return
+            after = page[-1][:3]
+            yield from (BlockRef(*found) for found in page)
+
+    def _plan(self) -> None:
+        self._check()
+        shadow = self._parts.survey(self._draft.number)
+        self._parts.rot_check.walk(shadow)
+        shadow.preserve(self._parts.packs)
+        self._draft.set_line(self.line)
+        self._parts.catalog.commit()
+        self._parts.watches.surveyed()
+        self._shadow = shadow
+        self._local = LocalBlocks(self._parts)
+        try:
+            with self._parts.catalog.reading():
+                shadow.patch(self._fill)
+        finally:
+            self._local.close()
+        self._check_room(shadow.growth)
+
+    def _check_room(self, growth: list[int]) -> None:
+        """Check the free space on the disk of each root. Raises StoreError."""
+        needed: dict[int, int] = {}
+        for root, more in zip(self._parts.roots, growth, strict=True):
+            device = os.fstat(root.parent).st_dev
+            needed[device] = needed.get(device, 0) + more
+            room = os.fstatvfs(root.parent)
+            free, most = room.f_bavail * room.f_frsize, min(needed[device], self.bytes_missing)
+            if most > free:
+                raise StoreError(
+                    f"{self.line.version} needs {most} bytes more beside {root.path}, {free} are"
+                    " free: make room there"
+                )
+
+    def _check(self) -> None:
+        if self._file is not None:
+            raise Refused(f"entry {self._file[1].path[:200]!r} breaks off")
+        if not self._relative:
+            for row in self._parts.reader.rows.unlisted(self._draft.number):
+                self._draft.drop(row)
+        orphan = self._draft.orphan()
+        if orphan is not None:
+            raise Refused(f"entry {orphan[:200]!r} is not in a directory")
+        digest = self._draft.digest()
+        wanted = self.line.version
+        if digest != wanted.digest:
+            raise Refused(
+                f"the entries of version {wanted} make digest {digest[:16]}..., not "
+                f"{wanted.digest[:16]}...: fetched again"
+            )
+
+    def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
+        """Yield the blocks that this disk has, and record the others as wanted."""
+        assert self._local is not None
+        count = len(digests) // DIGEST
+        start = None
+        for at in range(count):
+            data = self._local.find(row, first + at, digests[at * DIGEST : (at + 1) * DIGEST])
+            if data is not None:
+                yield first + at, data
+            if data is None and start is None:
+                start = at
+            if data is not None and start is not None:
+                self._want(row, first + start, at - start)
+                start = None
+        if start is not None:
+            self._want(row, first + start, count - start)
+
+    def _want(self, row: Row, first: int, count: int) -> None:
+        query = "INSERT INTO wanted VALUES (?, ?, ?, ?, 0)"
+        self._db.execute(query, (row.root, row.path, first, count))
+        self.bytes_missing += length_of(BlockRef(row.root, row.path, first, count), row.size)
+
+    # --- Blocks ---
+
+    def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
+        """block() for each of them."""
+        with self._parts.catalog.reading():
+            for ref, data in runs:
+                self.block(ref, data)
+
+    def block(self, ref: BlockRef, data: bytes | memoryview) -> None:
+        """Write one run from missing(), in any order. A duplicate is ignored.
+
+        Raises Refused, and writes nothing, if length or digest are wrong or it was not requested.
+        """
+        query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
+        found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
+        if self._shadow is None or found is None or found[0] != ref.count:
+            raise Refused(f"blocks of {ref.path[:200]!r} that nobody asked for")
+        if found[1]:
+            return
+        row = self._parts.reader.rows.at(self._draft.number, ref.root, ref.path)
+        assert row is not None
+        length = length_of(ref, row.size)
+        if len(data) != length:
+            raise Refused(f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for")
+        wanted = self._parts.reader.wanted(row, self._draft.number, ref)
+        if wanted is None or digests_of(data) != wanted.digests:
+            raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
+        try:
+            if not self._shadow.create_small(row, data):
+                self._write(ref, data)
+        except OSError as error:
+            error.filename = self._parts.roots[ref.root].shadow.full_path(ref.path)
+            raise store_error("the shadow of STATE_FILE", error) from error
+        query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
+        self._db.execute(query, (ref.root, ref.path, ref.index))
+        self.bytes_missing -= length
+
+    def _write(self, ref: BlockRef, data: bytes | memoryview) -> None:
+        if self._open is None or self._open[:2] != (ref.root, ref.path):
+            self._close_file()
+            fd = self._parts.roots[ref.root].shadow.open(ref.path, disk.WRITE)
+            self._open = ref.root, ref.path, fd
+        disk.fill(self._open[2], data, ref.index * BLOCK)
+        self._unwritten += len(data)
+        if self._unwritten >= WRITEBACK_BYTES:
+            disk.start_writeback(self._open[2])
+            self._unwritten = 0
+
+    def _close_file(self) -> None:
+        if self._open is not None:
+            os.close(self._open[2])
+            self._open = None
+
+    def complete(self) -> None:
+        """Make the version durable. Raises StoreError if blocks are missing."""
+        if self._shadow is None:
+            for _ in self.missing():
+                break
+        assert self._shadow is not None
+        self._close_file()
+        if self.bytes_missing:
+            raise StoreError(f"{self.bytes_missing} bytes of {self.line.version} are missing")
+        try:
+            with self._parts.catalog.transaction():
+                self._shadow.finish()
+                self._parts.catalog.finish(self._draft.number, (self._shadow.side,))
+        except OSError as error:
+            raise store_error("the shadow of STATE_FILE", error) from error
+        self._closed = True
+        self._on_complete()
+
+    def close(self) -> None:
+        """Abandon the version, unless it is complete."""
+        self._close_file()
+        if self._closed:
+            return
+        self._closed = True
+        self._parts.reader.forget()
+        if self._db.in_transaction:
+            self._parts.catalog.rollback()
+        else:
+            self._parts.abandon(self._draft.number)

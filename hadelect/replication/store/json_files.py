@@ -1,0 +1,204 @@
+"""Two small JSON files in HAD_STATE_DIR that outlive this process.
+
+`replication.note` is for the policy, `replication.unsaid` for people.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import time
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication.effects import Note
+from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.records import LagRecord, shifted
+from hadelect.core.versions import TermEnd, Version
+from hadelect.core.vocabulary import Millis, Term
+from hadelect.replication.files.disk import NewerError, Worker, check_format
+from hadelect.runtime.clock import boottime_ms, wall_clock
+from hadelect.supervisor.linux import boot_id
+
+# --- One file ---
+#
+# 1. The loop never waits for the disk; newer content replaces content that still waits.
+# 2. The file has the old content or the new one, whole; what cannot be read counts as absent,
+#    and that is reported.
+# 3. What a newer release wrote is never written over.
+
+
+# Of both files. A file without `format` has format 1; later formats are objects with that key. New
+# keys need no new number, because readers ignore unknown keys.
+FORMAT = 1
+
+T = TypeVar("T")
+
+
+class JsonFile:
+    def __init__(self, path: Path, warn: Callable[[str], None]) -> None:
+        self._path = path
+        self._warn = warn
+        self._worker = Worker(path.name)
+        self._waiting: list[Any] = []  # One at most.
+        self._writing: asyncio.Task[None] | None = None
+
+    def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
+        """None if the file is missing or unreadable. Raises NewerError."""
+        try:
+            content = json.loads(self._path.read_bytes())
+            check_format(self._path, content, FORMAT)
+            return parse(content)
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError, IndexError) as error:
+            if not quietly:
+                self._warn(f"{self._path} cannot be read ({error}); it is written anew")
+            return None
+
+    def write(self, content: Any) -> None:
+        """Write in the background."""
+        self._waiting = [content]
+        if self._writing is None or self._writing.done():
+            self._writing = asyncio.get_running_loop().create_task(self._write_all())
+
+    async def _write_all(self) -> None:
+        while self._waiting:
+            content = self._waiting.pop()
+            try:
+                await self._worker.do(lambda content=content: write(self._path, content))  # type: ignore[misc]
+            except OSError as error:
+                self._warn(f"{self._path} cannot be written: {error.strerror}; make room there")
+
+    def close(self) -> None:
+        self._worker.close()
+
+
+def write(path: Path, content: Any) -> None:
+    """Replace the file atomically and durably. Raises OSError."""
+    fresh = path.with_name(f"{path.name}.new")
+    with fresh.open("w") as file:
+        json.dump(content, file)
+        file.flush()
+        os.fsync(file.fileno())
+    fresh.replace(path)
+    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        with contextlib.suppress(OSError):
+            os.fsync(directory)
+    finally:
+        os.close(directory)
+
+
+# --- replication.note: what the policy must know after a restart ---
+#
+# The copy keeps ageing while no daemon runs. Across a reboot the wall clock measures that; if
+# it went backwards, the age is unknown.
+
+NOTE_FILE = "replication.note"
+NOTHING = Note(None, UNKNOWN_MS)
+
+
+class NoteFile:
+    def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
+        """`directory`: HAD_STATE_DIR."""
+        self._file = JsonFile(directory / NOTE_FILE, warn)
+
+    def read(self) -> Note:
+        """The note, with its ages brought up to date. Raises NewerError."""
+        return self._file.read(take_note) or NOTHING
+
+    def boot(self) -> str:
+        """The boot in which it was written; empty if that is not known. Raises NewerError."""
+        return self._file.read(lambda content: str(content["boot"]), quietly=True) or ""
+
+    def keep(self, note: Note) -> None:
+        self._file.write(put_note(note))
+
+    def close(self) -> None:
+        self._file.close()
+
+
+def wall_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def put_note(note: Note) -> dict[str, Any]:
+    known = note.known
+    return {
+        "format": FORMAT,
+        "known": [known.term, known.sequence, known.digest] if known else None,
+        "age_ms": note.age_ms,
+        "others": note.highest_foreign,
+        "lag": msgspec.to_builtins(note.lag),
+        "lag_of": note.lag_of,
+        "at_ms": wall_ms(),
+        "boot": boot_id(),
+        "uptime_ms": boottime_ms(),
+    }
+
+
+def take_note(content: Any) -> Note:
+    known = content["known"]
+    version = Version(Term(known[0]), known[1], known[2]) if known else None
+    since_ms = wall_ms() - int(content["at_ms"])
+    if content.get("boot") == boot_id():
+        since_ms = boottime_ms() - int(content["uptime_ms"])
+    age = content["age_ms"] + since_ms if since_ms >= 0 else UNKNOWN_MS
+    note = Note(version, Millis(min(age, UNKNOWN_MS)), Term(content["others"]))
+    if content.get("lag") is None or since_ms < 0:  # Earlier releases noted only the age.
+        return note
+    lag = shifted(msgspec.convert(content["lag"], LagRecord), -since_ms)
+    return replace(note, lag=lag, lag_of=msgspec.convert(content["lag_of"], TermEnd | None))
+
+
+# --- replication.unsaid: messages for people that no HAD was there to receive ---
+#
+# They are kept for the log and history of the next HAD.
+#
+# 1. They outlive this process: HADs are stopped for a restore, and hosts with them, perhaps.
+# 2. If there are too many, the oldest are dropped. Our own log has all of them.
+# 3. They never prevent a start: a file that a newer release wrote is renamed.
+
+UNSENT_FILE = "replication.unsaid"
+MAX_UNSENT = 50
+
+
+class UnsentMessages:
+    def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
+        """`directory`: HAD_STATE_DIR."""
+        path = directory / UNSENT_FILE
+        self._file = JsonFile(path, warn)
+        try:
+            found = self._file.read(take_messages)
+        except NewerError as error:
+            found, aside = None, path.with_name(f"{UNSENT_FILE}.newer")
+            warn(f"{error}; until then it is kept as {aside}")
+            with contextlib.suppress(OSError):  # Then we cannot overwrite it either.
+                path.replace(aside)
+        self._messages = deque(found or (), MAX_UNSENT)
+
+    def keep(self, because: str, *, warning: bool) -> None:
+        """Store a message with the current time, because it is logged later."""
+        self._messages.append((f"at {wall_clock()}: {because}", warning))
+        self._file.write(list(self._messages))
+
+    def take(self) -> list[tuple[str, bool]]:
+        """Remove and return all messages as (text, is a warning), oldest first."""
+        messages = list(self._messages)
+        if messages:
+            self._messages.clear()
+            self._file.write([])
+        return messages
+
+    def close(self) -> None:
+        self._file.close()
+
+
+def take_messages(content: Any) -> list[tuple[str, bool]]:
+    return [(str(because), bool(warning)) for because, warning in content]

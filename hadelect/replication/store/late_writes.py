@@ -1,0 +1,50 @@
+"""Finds writes that reached the live files after they were compared, and before the switch.
+
+Example: a standby saves its changed files from 10:00:00 to 10:00:20, and then installs a version.
+At 10:00:15 an administrator copies a job into a directory that is saved already.
+
+No check before the switch can be the last one. So the files are checked after it, in the shadow,
+where no path of STATE_FILE leads any more.
+"""
+
+import stat
+
+from hadelect.replication.files.file_tree import Found
+from hadelect.replication.store.saved_copies import has_entry
+from hadelect.replication.store.store_parts import StoreParts
+from hadelect.replication.watching.watches import EVERYWHERE
+
+
+def before_save(parts: StoreParts) -> frozenset[int]:
+    """A fingerprint of each live file that differs from the held version. Raises OSError."""
+    return frozenset(map(_fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
+
+
+def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
+    """Whether a switched-out file has content that is not of its version, the new one or `before`.
+
+    Raises OSError.
+    """
+    changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
+    return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
+
+
+def _has_content(entry: Found) -> bool:
+    found = entry.stat
+    return found is not None and found.st_size > 0 and not stat.S_ISDIR(found.st_mode)
+
+
+def _fingerprint(entry: Found) -> int:
+    """Without the change time of a root: the switch sets it."""
+    found = entry.stat
+    assert found is not None
+    times = found.st_mtime_ns, found.st_ctime_ns if entry.path else 0
+    return hash((entry.root, entry.path, found.st_ino, found.st_size, times))
+
+
+def _is_kept(parts: StoreParts, entry: Found) -> bool:
+    rows, tree = parts.reader.rows, parts.roots[entry.root].shadow
+    return any(
+        (row := rows.at(number, entry.root, entry.path)) and has_entry(tree, rows, number, row)
+        for number in (parts.catalog.shadow_number, parts.catalog.live_number)
+    )

@@ -1,0 +1,178 @@
+"""The provenance of the live files on disk, with the boot and the directory for which it holds.
+
+It has one sector and is overwritten in place: that is atomic, and works on a full disk.
+"""
+
+import contextlib
+import json
+import os
+import secrets
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.versions import BreakCause, Lineage
+from hadelect.core.vocabulary import NO_TERM, Term
+from hadelect.replication.files import disk
+from hadelect.replication.files.file_tree import Root
+from hadelect.replication.files.manifest import digest_of
+from hadelect.supervisor.linux import boot_id
+
+NAME = "provenance.json"
+FORMAT = 1  # Readers ignore unknown keys.
+SIZE = 512  # Bytes.
+
+# --- Which directory it is ---
+#
+# A path, an inode or a device number does not tell: mounts, exchanges and reboots change them. So
+# the directory above each root gets a random mark. It is an extended attribute, which condor_preen
+# and backups leave alone; on a file system without those it is a file.
+
+ATTRIBUTE = "user.hadelect.directory"
+MARK_FILE = ".hadelect-directory"
+UNMARKED = "unmarked"  # It differs from every directory that has a mark.
+
+
+def identity_of(roots: Sequence[Root]) -> str:
+    """Of the directories above all roots; UNMARKED if one has no mark and cannot get one."""
+    marks = [_mark_of(root.parent) or _new_mark(root.parent) for root in roots]
+    return digest_of(b" ".join(marks))[:12].hex() if all(marks) else UNMARKED
+
+
+def _mark_of(directory: int) -> bytes:
+    with contextlib.suppress(OSError):
+        return os.getxattr(directory, ATTRIBUTE)
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/self/fd/{directory}/{MARK_FILE}").read_bytes().strip()
+    return b""
+
+
+def _new_mark(directory: int) -> bytes:
+    mark = secrets.token_hex(16).encode()
+    with contextlib.suppress(OSError):
+        try:
+            os.setxattr(directory, ATTRIBUTE, mark, os.XATTR_CREATE)
+        except FileExistsError:  # Another daemon on this machine was quicker.
+            pass
+        except OSError:
+            _overwrite(Path(f"/proc/self/fd/{directory}/{MARK_FILE}"), mark + b"\n")
+        os.fsync(directory)
+    return _mark_of(directory)
+
+
+def _overwrite(path: Path, content: bytes) -> None:
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    try:
+        disk.write(fd, content, 0)
+        if os.fstat(fd).st_size > len(content):  # It was damaged.
+            disk.truncate(fd, len(content))
+        disk.sync(fd)
+    finally:
+        os.close(fd)
+
+
+# --- The file ---
+
+
+@frozen_struct
+class Stored:
+    format: int = FORMAT
+    term: int = NO_TERM
+    phase: Phase | None = None  # None: the policy has not said yet.
+    gap: BreakCause | None = None
+    boot: str = ""  # In which these three were written, …
+    at: float = 0.0  # … when, …
+    held_term: int = NO_TERM  # … and the term of the version that was held then.
+    directory: str = ""  # The one that has the held version.
+    home: str = ""  # The one that the operator means: the first, or the last that he accepted.
+
+
+class ProvenanceFile:
+    """Its methods raise OSError. What could not be written is tried again by the next call."""
+
+    def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
+        """Raises NewerError."""
+        self._path = directory / NAME
+        self._roots = roots
+        self._here = identity_of(roots)
+        self._on_disk = self._read()
+        self.stored = self._on_disk or Stored()
+
+    def _read(self) -> Stored | None:
+        """A damaged file proves nothing, like a missing one."""
+        try:
+            content = json.loads(self._path.read_bytes())
+            disk.check_format(self._path, content, FORMAT)
+            return msgspec.convert(content, Stored)
+        except (FileNotFoundError, ValueError):
+            return None
+
+    def provenance(self, held: Lineage | None, store: int) -> Provenance | None:
+        """None if nothing is stored, or an earlier release has led here since."""
+        stored = self.stored
+        led = held.version.term if held is not None and held.store == store else NO_TERM
+        if stored.phase is None or led > max(stored.term, stored.held_term):
+            return None
+        return Provenance(Term(stored.term), stored.phase, stored.gap)
+
+    @property
+    def is_other_directory(self) -> bool:
+        """The held version is not in the directory that is at the place of the state."""
+        return self.stored.directory not in {"", self._here}
+
+    @property
+    def is_away_from_home(self) -> bool:
+        return self.stored.home not in {"", self._here}
+
+    def keep(self, record: Provenance, held: Lineage | None) -> None:
+        self.stored = replace(
+            self.stored,
+            term=record.term,
+            phase=record.phase,
+            gap=record.gap,
+            boot=boot_id(),
+            at=time.time(),
+            held_term=held.version.term if held else NO_TERM,
+        )
+        self._write()
+
+    def held_is_here(self, *, for_good: bool = False) -> None:
+        """The live files equal the held version. `for_good`: an operator means this directory."""
+        self._mark_again()
+        home = self._here if for_good else self.stored.home or self._here
+        if home == UNMARKED and not for_good:  # It would look like another one once it has a mark.
+            home = ""
+        self.stored = replace(self.stored, directory=self._here, home=home)
+        self._write()
+
+    def _mark_again(self) -> None:
+        """The disk may have room for a mark by now."""
+        if self._here != UNMARKED:
+            return
+        self._here, stored = identity_of(self._roots), self.stored
+        self.stored = replace(
+            stored,
+            directory=self._here if stored.directory == UNMARKED else stored.directory,
+            home=self._here if stored.home == UNMARKED else stored.home,
+        )
+
+    def accept_directory(self) -> None:
+        self._mark_again()
+        self.stored = replace(self.stored, home=self._here)
+        self._write()
+
+    def _write(self) -> None:
+        if self.stored == self._on_disk:
+            return
+        _overwrite(self._path, msgspec.json.encode(self.stored).ljust(SIZE - 1) + b"\n")
+        if self._on_disk is None:
+            fd = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                disk.sync(fd)
+            finally:
+                os.close(fd)
+        self._on_disk = self.stored

@@ -1,0 +1,337 @@
+"""Saved copies: state that was replaced by something that does not continue it, as plain files.
+
+    aside/7.42/why.json      what it is
+    aside/7.42/0.job_queue   the first entry of STATE_FILE, as it was in version 7.42
+    aside/7.42-files/…       live files that differed from that version
+
+A copy that has its final name is whole and on disk. Only an operator deletes one, except for the
+leftovers of failovers and the copies of old drills.
+"""
+
+import contextlib
+import errno
+import json
+import os
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import OpenFile, Reader
+from hadelect.replication.files.catalog import Row, Rows, VersionRow, change_of
+from hadelect.replication.files.disk import NewerError, NoRoomToSaveError, StoreError, check_format
+from hadelect.replication.files.file_tree import Root, Tree, kind_of, mode_of
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    DIGEST,
+    RUN,
+    ZERO_DIGEST,
+    BlockRef,
+    EntryChange,
+    Kind,
+    digests_of,
+    length_of,
+)
+
+WHY = "why.json"
+FORMAT = 1  # Of why.json. Readers ignore unknown keys; a file without `format` has format 1.
+PARTIAL = ".partial"
+LEFTOVERS_KEPT = 3
+RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
+
+
+@dataclass(frozen=True, slots=True)
+class SavedCopy:
+    name: str  # What `hadelect state restore` and `forget` take.
+    path: Path
+    because: str
+    taken_at: float
+    concern: Concern = Concern.KEPT  # Earlier releases did not say.
+    digest: str = ""  # Of the version, if it is one.
+
+    @property
+    def alarms(self) -> bool:
+        return self.concern is Concern.ALARM
+
+    def is_named(self, name: str) -> bool:
+        """By its name or its path."""
+        return name.rstrip("/") in {self.name, str(self.path)}
+
+
+# --- What is copied ---
+
+Fill = Callable[[int], None]  # Writes a file's content to the open descriptor.
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    name: str
+    size: int  # About the bytes that the copy takes.
+    entries: Iterable[tuple[EntryChange, Fill]]  # Each directory before its content.
+    digest: str = ""
+
+
+def files_in(trees: list[Tree], name: str) -> Source:
+    """Raises OSError."""
+    size = sum(found.st_blocks * 512 for tree in trees for _, found in tree.walk())
+    entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
+    return Source(name, size, entries)
+
+
+def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
+    for path, found in tree.walk():
+        kind = kind_of(found)
+        if kind is None:
+            continue
+        place = tree.place(path)
+        target, mode = b"", 0
+        if kind is Kind.SYMLINK:
+            target = os.readlink(place.name, dir_fd=place.directory)
+        else:
+            mode = mode_of(found, f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}")
+        owner = found.st_uid, found.st_gid
+        entry = EntryChange(root, path, kind, mode, *owner, 0, found.st_mtime_ns, target)
+        yield entry, partial(_copy_file, tree, path)
+
+
+def _copy_file(tree: Tree, path: bytes, into: int) -> None:
+    with tree.naming(path):
+        source = tree.open(path, disk.READ)
+    try:
+        if disk.clone(source, into, 0, 0):
+            return
+        size = os.fstat(source).st_size
+        for at, length in _pieces_with_data(source, size):
+            if data := os.pread(source, length, at):
+                disk.fill(into, data, at)
+        disk.truncate(into, size)  # It may end with a hole.
+    finally:
+        os.close(source)
+
+
+def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
+    """Offset and length of pieces of at most 1 MiB. Holes are left out."""
+    end = 0
+    while end < size:
+        try:
+            start = os.lseek(fd, end, os.SEEK_DATA)
+            end = min(size, os.lseek(fd, start, os.SEEK_HOLE))
+        except OSError as error:
+            if error.errno != errno.ENXIO:  # Only a hole follows.
+                raise
+            return
+        yield from ((at, min(RUN * BLOCK, end - at)) for at in range(start, end, RUN * BLOCK))
+
+
+def kept_version(reader: Reader, version: VersionRow) -> Source:
+    """Each block is verified. Reading it raises GoneError if this disk has lost one."""
+    rows, number = reader.rows, version.id
+    size = sum(_room_for(rows, number, row) for row in rows.of(number))
+    entries = (
+        (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
+    )
+    return Source(str(version.line.version), size, entries, version.line.version.digest)
+
+
+def _room_for(rows: Rows, number: int, row: Row) -> int:
+    if row.size <= RUN * BLOCK:
+        return row.size
+    return sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
+
+
+def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
+    """The blocks of a file, 1 MiB at a time, with their digests. Holes are left out."""
+    for start, digests in rows.digests(row.file, number):
+        for at in range(0, len(digests), RUN * DIGEST):
+            wanted = digests[at : at + RUN * DIGEST]
+            count = len(wanted) // DIGEST
+            if wanted != ZERO_DIGEST * count:
+                yield BlockRef(row.root, row.path, start + at // DIGEST, count), wanted
+
+
+def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
+    """Give an empty file the content of this row of a version. Raises GoneError, OSError.
+
+    It shares blocks with the live file where that has them and the file system can.
+    """
+    for ref, wanted in _runs_with_data(reader.rows, number, row):
+        data, is_there = reader.read_and_clone(ref, row.size, into)
+        if digests_of(data) != wanted:
+            data, is_there = reader.read(number, ref), False
+        if not is_there:
+            disk.fill(into, data, ref.index * BLOCK)
+    disk.truncate(into, row.size)  # It may end with a hole.
+
+
+def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
+    """Whether the tree has the content of this row of a version. Raises OSError."""
+    found = tree.stat(row.path)
+    if found is None or kind_of(found) != row.kind:
+        return False
+    if row.kind == Kind.SYMLINK:
+        place = tree.place(row.path)
+        return os.readlink(place.name, dir_fd=place.directory) == row.target
+    if row.kind == Kind.DIRECTORY:
+        return True
+    with contextlib.closing(OpenFile()) as file:
+        return found.st_size == row.size and all(
+            digests_of(file.read(tree, row.path, ref.index * BLOCK, ref.count * BLOCK)) == wanted
+            for ref, wanted in _runs_with_data(rows, number, row)
+        )
+
+
+# --- The directory of saved copies ---
+
+
+class SavedCopies:
+    def __init__(self, directory: Path, roots: list[Root]) -> None:
+        """Removes a copy that was interrupted."""
+        directory.mkdir(mode=0o700, exist_ok=True)
+        self.path = directory
+        self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
+        self._fd = os.open(directory, disk.DIRECTORY)
+        self._remove_partial()
+
+    def close(self) -> None:
+        os.close(self._fd)
+
+    def all(self) -> list[SavedCopy]:
+        """Oldest first."""
+        found = [_described(path) for path in self.path.iterdir() if path.name != PARTIAL]
+        return sorted(found, key=lambda copy: (copy.taken_at, copy.name))
+
+    def named(self, name: str) -> SavedCopy:
+        """By its name or its path. Raises StoreError."""
+        for copy in self.all():
+            if copy.is_named(name):
+                return copy
+        shown = disk.printable(name[:200])
+        raise StoreError(f"there is no saved copy {shown} here: see `hadelect state list`")
+
+    @contextlib.contextmanager
+    def trees_of(self, path: Path) -> Iterator[list[Tree]]:
+        """The roots of the copy in that directory."""
+        fd = os.open(path, disk.DIRECTORY)
+        trees = [Tree(fd, path / name) for name in self._names]
+        try:
+            yield trees
+        finally:
+            for tree in trees:
+                tree.forget()
+            os.close(fd)
+
+    def holds(self, copy: SavedCopy, rows: Rows, number: int) -> bool:
+        """Whether the copy has just the names and contents of that version. It is read whole.
+
+        Its why.json is no proof: an administrator may have moved a file out of it.
+        """
+        try:
+            with self.trees_of(copy.path) as trees:
+                entries = sum(1 for tree in trees for _ in tree.walk())
+                return entries == sum(1 for _ in rows.of(number)) and all(
+                    has_entry(trees[row.root], rows, number, row) for row in rows.of(number)
+                )
+        except OSError:
+            return False
+
+    def save(self, source: Source, how: Save) -> SavedCopy:
+        """Raises NoRoomToSaveError, GoneError, OSError; then nothing is left of the attempt."""
+        room = os.fstatvfs(self._fd)
+        if (lacking := source.size + RESERVE - room.f_bavail * room.f_frsize) > 0:
+            raise self._no_room(source, f"{lacking} bytes more are needed")
+        self._remove_partial()
+        try:
+            self._write_partial(source, how)
+            name = self._free_name(source.name)
+            disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise self._no_room(source, str(error.strerror)) from error
+            raise
+        finally:
+            self._remove_partial()
+        disk.sync(self._fd)
+        return _described(self.path / name)
+
+    def _no_room(self, source: Source, why: str) -> NoRoomToSaveError:
+        return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
+
+    def _write_partial(self, source: Source, how: Save) -> None:
+        disk.make_directory(self._fd, PARTIAL.encode())
+        with self.trees_of(self.path / PARTIAL) as trees:
+            directories = []
+            for entry, fill in source.entries:
+                _make(trees[entry.root], entry, fill)
+                directories += [entry] if entry.kind is Kind.DIRECTORY else []
+            for entry in reversed(directories):  # Last, because a mode may lock us out.
+                fd = trees[entry.root].directory(entry.path)
+                disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
+            why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
+            why |= {"concern": how.concern.value, "digest": source.digest}
+            fd = disk.create(trees[0].top.directory, WHY.encode())
+            try:
+                disk.write(fd, json.dumps(why).encode(), 0)
+                disk.sync_all(fd)
+            finally:
+                os.close(fd)
+
+    def _free_name(self, wanted: str) -> str:
+        name, again = wanted, 1
+        while (self.path / name).exists():
+            again += 1
+            name = f"{wanted}-{again}"
+        return name
+
+    def forget(self, name: str) -> None:
+        """Raises StoreError, OSError."""
+        copy = self.named(name)
+        self._remove_partial()
+        disk.move(self._fd, os.fsencode(copy.name), PARTIAL.encode())
+        disk.sync(self._fd)
+        self._remove_partial()
+
+    def forget_old_leftovers(self, latest: list[SavedCopy]) -> None:
+        """Those in `latest` count as the newest, whatever the clock said when they were made."""
+        leftovers = [copy for copy in self.all() if copy.concern is Concern.LEFTOVER]
+        leftovers.sort(key=lambda copy: copy in latest)
+        for copy in leftovers[:-LEFTOVERS_KEPT]:
+            self.forget(copy.name)
+
+    def _remove_partial(self) -> None:
+        disk.remove_tree(self._fd, PARTIAL.encode())
+
+
+def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
+    place = tree.place(entry.path)
+    if entry.kind is Kind.DIRECTORY:
+        disk.make_directory(place.directory, place.name)
+    elif entry.kind is Kind.SYMLINK:
+        disk.make_link(place.directory, place.name, entry.target)
+        disk.set_link_owner(place.directory, place.name, entry.uid, entry.gid)
+    else:
+        fd = disk.create(place.directory, place.name)
+        try:
+            fill(fd)
+            disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
+            disk.set_time(fd, entry.mtime_ns)
+        finally:
+            os.close(fd)
+
+
+def _described(path: Path) -> SavedCopy:
+    """A copy that does not say what it is alarms: nobody knows what it holds."""
+    try:
+        why = json.loads((path / WHY).read_text())
+        check_format(path / WHY, why, FORMAT)
+        concern, digest = Concern(why.get("concern", "kept")), str(why.get("digest", ""))
+        return SavedCopy(
+            path.name, path, str(why["because"]), float(why["taken_at"]), concern, digest
+        )
+    except NewerError as error:
+        because = str(error)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        because = f"{WHY} cannot be read"
+    return SavedCopy(path.name, path, because, path.lstat().st_mtime, Concern.ALARM)

@@ -1,0 +1,463 @@
+"""The shadow: the complete second copy beside every root, patched from one version to another.
+
+1. A block that a kept version needs is copied to a pack before it is overwritten.
+2. The catalog is trusted only for a file whose signature is unchanged. Any other file is
+   doubtful: it is read and hashed. So an interrupted patch is simply repeated.
+"""
+
+import contextlib
+import errno
+import heapq
+import os
+import stat
+from array import array
+from bisect import bisect_left
+from collections.abc import Callable, Generator, Iterable, Iterator
+
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
+from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
+from hadelect.replication.files.file_tree import SIGNATURE, Root, Scan, View, parent_of, signature
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    DIGEST,
+    RUN,
+    ZERO_DIGEST,
+    Kind,
+    blocks_of,
+    digest_of,
+    digests_of,
+)
+from hadelect.replication.watching.watches import Paths
+
+WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
+FEW = 64  # So many files are synced one by one; more: the whole file system at once.
+_NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
+_READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
+
+# The source of blocks for a patch. Takes a file's row, the first block, the wanted digests and the
+# open shadow file (to clone into). Yields (first block, data) for the blocks that it has.
+Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
+
+
+Gone = tuple[int, bytes, Row | None]  # Root and path; the row, if it is known what was there.
+
+
+class Shadow:
+    """Patches the shadow to version `number`, whose rows are in the catalog."""
+
+    def __init__(self, catalog: Catalog, roots: list[Root], number: int) -> None:
+        self.catalog = catalog
+        self.rows = Rows(catalog)
+        self.number = number
+        self.side = 1 - catalog.live
+        self._sign_query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
+        self.have = catalog.version_of(self.side)
+        self.trees = [root.shadow for root in roots]
+        self._live = [root.live for root in roots]
+        self.growth = [0] * len(roots)  # By root: the bytes that patch() needs on its disk.
+        self.parents = [root.parent for root in roots]
+        self._intact = array("q")  # Doubtful rows that proved intact.
+        self._is_many = False  # The whole file system will be synced, so no file is opened for it.
+        self._made = array("q")  # The rows of create_small(), …
+        self._signatures = bytearray()  # … and their signatures.
+
+    def survey(self, spots: Paths) -> None:
+        """Mark files with a changed signature as doubtful; within a transaction."""
+        for root, tree in enumerate(self.trees):
+            tree.forget()
+            scan = Scan(View(self.rows, self.have, self.side, root, tree))
+            self.doubt((root, found.path) for found in scan.among(spots))
+            self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
+
+    def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:
+        query = "INSERT OR IGNORE INTO doubtful VALUES (?, ?)"
+        for entry in entries:
+            self.catalog.db.execute(query, entry)
+
+    def doubt_patched_entries(self) -> None:
+        """Mark all entries as doubtful that a patch to this version may have changed."""
+        for one, other in ((self.number, self.have), (self.have, self.number)):
+            self.doubt((row.root, row.path) for row in self.rows.only_in(one, other))
+
+    # --- What differs ---
+
+    def wanted(self) -> Iterator[Row]:
+        """The entries to create or repair; a directory comes before its content."""
+        yield from self.rows.to_make(self.number, self.have)
+
+    def unwanted(self) -> Iterator[Gone]:
+        """Entries that are not in the version (any more), or of another kind: the deepest first."""
+        both = self._gone(), self._foreign()
+        return heapq.merge(*both, key=lambda entry: entry[:2], reverse=True)
+
+    def _gone(self) -> Iterator[Gone]:
+        for row in self.rows.only_in(self.have, self.number, last_first=True):
+            now = self.rows.at(self.number, row.root, row.path)
+            if now is None or now.kind != row.kind:
+                yield row.root, row.path, row
+
+    def _foreign(self) -> Iterator[Gone]:
+        for root, path in self.rows.doubtful():
+            if self.rows.at(self.number, root, path) is None:
+                yield root, path, None
+
+    def doubted(self, root: int, path: bytes) -> bool:
+        query = "SELECT 1 FROM doubtful WHERE root = ? AND path = ?"
+        return self.catalog.db.execute(query, (root, path)).fetchone() is not None
+
+    # --- Keep what older versions need ---
+
+    def preserve(self, packs: Packs) -> None:
+        """Copy the blocks that older versions need to a pack. Commit this before patch()."""
+        if self.have == NOTHING:
+            return
+        file = OpenFile()
+        try:
+            for row in self.wanted():
+                if row.born <= self.have:
+                    continue  # Doubtful, but the same in both versions.
+                self._preserve(packs, file, self.rows.at(self.have, row.root, row.path), row)
+            for _, _, old in self.unwanted():
+                self._preserve(packs, file, old, None)
+        finally:
+            file.close()
+        packs.sync()
+
+    def _preserve(self, packs: Packs, file: OpenFile, old: Row | None, new: Row | None) -> None:
+        if old is None or old.kind != Kind.FILE:
+            return
+        tree = self.trees[old.root]
+        packed = b""  # Saves a query for each block of a hole.
+        for start, had in self.rows.digests(old.file, self.have):
+            now = b""
+            if new is not None and new.kind == Kind.FILE:
+                now = self.rows.chunk(new.file, self.number, start // CHUNK)
+            for first, _ in runs(had, now, 1):
+                digest = had[first * DIGEST : (first + 1) * DIGEST]
+                if digest == packed or packs.has(digest, self.have):
+                    packed = digest
+                    continue
+                data = file.read(tree, old.path, (start + first) * BLOCK, BLOCK)
+                data = data[: min(BLOCK, old.size - (start + first) * BLOCK)]
+                if digest_of(data) != digest:  # An interrupted patch overwrote it.
+                    data = packs.read(digest) or b""
+                if data:
+                    packs.add(self.number, digest, data)
+
+    # --- Patch ---
+
+    def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
+        """Write the differences; call finish() afterwards. Raises OSError."""
+        for _ in self.steps(fill, copies):
+            pass
+
+    def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
+        """As patch(), but yields after each piece of at most 1 MiB."""
+        for root, path, _ in self.unwanted():
+            tree = self.trees[root]
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError), tree.naming(path):
+                tree.remove(path)
+            yield
+        for count, row in enumerate(self.wanted()):
+            self._is_many = count >= FEW
+            with self.trees[row.root].naming(row.path):
+                yield from self._make(row, fill, copies)
+            yield
+
+    def _make(self, row: Row, fill: Fill, copies: EarlyCopies | None) -> Iterator[None]:
+        match Kind(row.kind):
+            case Kind.DIRECTORY:
+                self._directory(row)
+            case Kind.SYMLINK:
+                self._link(row)
+            case _ if self._is_small(row) and self.trees[row.root].stat(row.path) is None:
+                self.growth[row.root] += row.size
+                digest = self.rows.chunk(row.file, self.number, 0)
+                for _, data in fill(row, 0, digest, -1) if row.size else [(0, b"")]:
+                    self.create_small(row, data)
+            case _ if copies is None or not copies.put(row, self.trees[row.root].place(row.path)):
+                yield from self._file(row, fill)
+
+    def _is_small(self, row: Row) -> bool:
+        return self._is_many and row.size <= BLOCK and bool(row.path)
+
+    def create_small(self, row: Row, content: bytes | memoryview) -> bool:
+        """Create, fill and finish one of many small files with one open().
+
+        False if it is none of those, or exists: patch() creates all others. Raises OSError.
+        """
+        if not self._is_small(row):
+            return False
+        place = self.trees[row.root].place_to_change(row.path)
+        try:
+            fd = disk.create(place.directory, place.name)
+        except FileExistsError:
+            return False
+        try:
+            disk.write(fd, content, 0)
+            self._signatures += _set_header(row, fd)
+            self._made.append(row.id)
+        finally:
+            os.close(fd)
+        return True
+
+    def _directory(self, row: Row) -> None:
+        tree = self.trees[row.root]
+        found = tree.stat(row.path)
+        if found is not None and stat.S_ISDIR(found.st_mode):
+            return
+        tree.remove(row.path)
+        place = tree.place(row.path)
+        disk.make_directory(place.directory, place.name)
+        if not row.path:
+            self._label(row.root, tree.directory(b""))
+
+    def _label(self, root: int, fd: int) -> None:
+        """Give a new shadow the SELinux label of the live root. Its entries inherit it."""
+        disk.copy_label(self._live[root].full_path(b""), fd)
+
+    def _link(self, row: Row) -> None:
+        tree = self.trees[row.root]
+        tree.remove(row.path)
+        place = tree.place(row.path)
+        disk.make_link(place.directory, place.name, row.target)
+        disk.set_link_owner(place.directory, place.name, row.uid, row.gid)
+
+    def _file(self, row: Row, fill: Fill) -> Generator[None, None, None]:
+        fd, known = self._open(row)
+        unwritten = 0
+        is_same = known is not None and known.id == row.id
+        try:
+            had = yield from self._current_digests(row, fd, known)
+            found = os.fstat(fd)
+            self.growth[row.root] += max(0, row.size - found.st_blocks * 512)
+            if found.st_size > row.size:
+                disk.truncate(fd, row.size)
+            for start, digests in self.rows.digests(row.file, self.number):
+                have = had(start // CHUNK)
+                for first, count in runs(digests, have, RUN):
+                    is_same = False
+                    wanted = digests[first * DIGEST : (first + count) * DIGEST]
+                    if _make_hole(fd, start + first, wanted, found.st_size):
+                        yield
+                        continue
+                    for index, data in fill(row, start + first, wanted, fd):
+                        disk.fill(fd, data, index * BLOCK)
+                        unwritten += len(data)
+                    if unwritten >= WRITEBACK_BYTES:
+                        disk.start_writeback(fd)
+                        unwritten = 0
+                    yield
+            if os.fstat(fd).st_size < row.size:
+                disk.truncate(fd, row.size)
+            if is_same:
+                self._intact.append(row.id)
+        finally:
+            os.close(fd)
+
+    def _open(self, row: Row) -> tuple[int, Row | None]:
+        """Open the file for writing. Also returns its old row, if the signature still matches."""
+        tree = self.trees[row.root]
+        found = tree.stat(row.path)
+        if found is None or not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
+            return self._create(row, exists=found is not None), None
+        old = self.rows.at(self.have, row.root, row.path)
+        known = old is not None and old.sign(self.side) == signature(found)
+        place = tree.place(row.path)
+        if not disk.may(place.directory, place.name, os.R_OK | os.W_OK):
+            disk.unlock(place.directory, place.name, stat.S_IRUSR | stat.S_IWUSR)
+            known = False
+        try:
+            return tree.open(row.path, disk.WRITE), old if known else None
+        except OSError as error:  # It is another user's, or a program that still runs.
+            if error.errno not in {errno.EACCES, errno.EPERM, errno.ETXTBSY}:
+                raise
+            return self._create(row, exists=True), None
+
+    def _create(self, row: Row, *, exists: bool) -> int:
+        tree = self.trees[row.root]
+        if exists:
+            tree.remove(row.path)
+        place = tree.place_to_change(row.path)
+        fd = disk.create(place.directory, place.name)
+        if not row.path:
+            self._label(row.root, fd)
+        return fd
+
+    def _current_digests(
+        self, row: Row, fd: int, known: Row | None
+    ) -> Generator[None, None, Callable[[int], bytes]]:
+        """Return a lookup of the file's current digests by chunk. A doubtful file is hashed."""
+        if known is not None and not self.doubted(row.root, row.path):
+            return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
+        found = bytearray()
+        for piece in pieces(fd, min(os.fstat(fd).st_size, row.size), NOTHING_KNOWN):
+            found += piece.digests
+            yield
+        return lambda chunk: bytes(found[chunk * CHUNK * DIGEST : (chunk + 1) * CHUNK * DIGEST])
+
+    # --- Finish ---
+
+    def finish(self) -> None:
+        """Set modes, owners and times, then sync; within a transaction. Raises OSError."""
+        fds: list[int] = []
+        names = 0
+        for at, row_id in enumerate(self._made):
+            sign = self._signatures[at * SIGNATURE : (at + 1) * SIGNATURE]
+            self.catalog.db.execute(self._sign_query, (sign, row_id))
+        with contextlib.ExitStack() as last:
+            for names, row in enumerate(self._to_finish(), start=1):
+                with contextlib.ExitStack() as now, self.trees[row.root].naming(row.path):
+                    fd = self._open_to_finish(row)
+                    if fd is not None:
+                        (last if names <= FEW else now).callback(os.close, fd)
+                        fds.append(fd)
+                    self._set(row, fd)
+            is_locked = self._lock_directories()
+            # An intact file may be one that our scheduler wrote and never synced.
+            is_many = self._is_many or names + sum(1 for _ in self.unwanted()) > FEW
+            if is_locked or self._intact or is_many:
+                for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
+                    disk.sync_all(parent)
+                return
+            for fd in fds:  # One after the other: the first one brings the journal up to date.
+                disk.sync(fd)
+            self._sync_directories()
+
+    def _to_finish(self) -> Iterator[Row]:
+        """The rows of _touched(). A directory whose mode may lock us out is left for the end."""
+        for row in self._touched():
+            if row.kind == Kind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
+                self.trees[row.root].unlocked.add(row.path)
+            else:
+                yield row
+
+    def _lock_directories(self) -> bool:
+        """Give the unlocked directories their modes, the deepest first; whether there were any."""
+        is_locked = False
+        for root, tree in enumerate(self.trees):
+            while tree.unlocked:  # The way to one may unlock those above it.
+                path = max(tree.unlocked)
+                row = self.rows.at(self.number, root, path)
+                if row is not None and row.kind == Kind.DIRECTORY:
+                    with tree.naming(path):
+                        self._set(row, tree.directory(path))
+                    is_locked = True
+                tree.unlocked.discard(path)
+            if is_locked:
+                tree.forget()
+        return is_locked
+
+    def _touched(self) -> Iterator[Row]:
+        """The rows of wanted(), without those that the patch has finished or found intact."""
+        done = array("q", sorted(self._intact + self._made))
+        for row in self.wanted():
+            at = bisect_left(done, row.id)
+            if at == len(done) or done[at] != row.id:
+                yield row
+
+    def _open_to_finish(self, row: Row) -> int | None:
+        """None: a link, which cannot be opened."""
+        if row.kind == Kind.SYMLINK:
+            return None
+        flags = disk.READ if row.kind == Kind.FILE else disk.DIRECTORY
+        return self.trees[row.root].open(row.path, flags)
+
+    def _set(self, row: Row, fd: int | None) -> None:
+        if fd is None:
+            found = self.trees[row.root].stat(row.path)
+            sign = signature(found) if found is not None else None
+        else:
+            sign = _set_header(row, fd)
+        self.catalog.db.execute(self._sign_query, (sign, row.id))
+
+    def _sync_directories(self) -> None:
+        changed = {(row.root, parent_of(row.path)) for row in self._touched() if row.path}
+        changed |= {(root, parent_of(path)) for root, path, _ in self.unwanted() if path}
+        for root, path in sorted(changed):
+            found = self.trees[root].stat(path)
+            if found is not None and stat.S_ISDIR(found.st_mode):
+                disk.sync(self.trees[root].directory(path))
+        for parent in self.parents:
+            disk.sync(parent)
+
+
+def _set_header(row: Row, fd: int) -> bytes:
+    """Give an open file or directory its mode, owner and time. Returns its signature."""
+    disk.set_mode(fd, row.mode, row.uid, row.gid)
+    if row.kind == Kind.FILE:
+        disk.set_time(fd, row.mtime_ns)
+    return signature(os.fstat(fd))
+
+
+def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
+    """If these blocks are all zeros, make them a hole without reading them anywhere."""
+    count = len(digests) // DIGEST
+    if digests != ZERO_DIGEST * count:
+        return False
+    return first * BLOCK >= old_size or disk.punch(fd, first * BLOCK, count * BLOCK)
+
+
+# --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
+#
+# Before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
+# smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
+# at most n versions. It is never served (blocks.py checks each block).
+
+AT_ONCE = 32 << 20
+FILES = 1000  # Per check: small files take longer to open than to read.
+
+
+class RotCheck:
+    def __init__(self) -> None:
+        self._next = (-1, b"", 0)  # Root, path, block.
+        self._rotten: list[tuple[int, bytes]] = []
+
+    def rotten(self) -> list[tuple[int, bytes]]:
+        """Root and path of the damaged files found since the last call."""
+        found, self._rotten = self._rotten, []
+        return found
+
+    def walk(self, shadow: Shadow) -> None:
+        """Mark damaged files as doubtful. Call after survey(), in the same transaction."""
+        left = AT_ONCE // BLOCK
+        root, path, first = self._next
+        self._next = (-1, b"", 0)
+        for count, row in enumerate(shadow.rows.files_from(shadow.have, root, path)):
+            first = first if (row.root, row.path) == (root, path) else 0
+            if count == FILES or not left:
+                self._next = row.root, row.path, first
+                return
+            last = min(blocks_of(row.size), first + left)
+            if not _is_intact(shadow, row, first, last) and not shadow.doubted(row.root, row.path):
+                self._rotten.append((row.root, row.path))
+                shadow.doubt([(row.root, row.path)])
+            left -= max(0, last - first)
+            if last < blocks_of(row.size):
+                self._next = row.root, row.path, last
+                return
+
+
+def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
+    """Whether these blocks are intact."""
+    try:
+        fd = shadow.trees[row.root].open(row.path, disk.READ)
+    except PermissionError:  # Its mode forbids it, and we are not root.
+        return True
+    except OSError as error:
+        if error.errno not in _NO_FILE:
+            raise
+        return False
+    try:
+        if not stat.S_ISREG(os.fstat(fd).st_mode):
+            return False
+        for start in range(first - first % RUN, last, RUN):
+            at = start % CHUNK * DIGEST
+            wanted = shadow.rows.chunk(row.file, shadow.have, start // CHUNK)[at:][: RUN * DIGEST]
+            length = min(RUN * BLOCK, row.size - start * BLOCK)
+            if digests_of(os.pread(fd, length, start * BLOCK)) != wanted:
+                return False
+    finally:
+        os.close(fd)
+    return True

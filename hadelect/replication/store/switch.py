@@ -1,0 +1,276 @@
+"""Replaces the live files by a received, restored or repaired version."""
+
+import contextlib
+import fcntl
+import json
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from hadelect.core.versions import Lineage
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import OpenFile
+from hadelect.replication.files.catalog import Draft, Row, Rows, VersionRow
+from hadelect.replication.files.disk import (
+    EmptyStateError,
+    GoneError,
+    LockedError,
+    StoreError,
+)
+from hadelect.replication.files.file_tree import Root, Tree, signature
+from hadelect.replication.files.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
+from hadelect.replication.store.shadow import Fill, Shadow
+from hadelect.replication.store.snapshot import LineOf, PathsToCheck, Snapshot
+from hadelect.replication.store.store_parts import StoreParts
+from hadelect.supervisor import state_lock
+
+# --- The switch: live files and shadow change places, under the lock ---
+#
+# 1. What will be exchanged is in the catalog before the first exchange; the next use of the
+#    store ends a switch that was interrupted. Each root is old or new at every instant.
+# 2. Nothing is exchanged while a scheduler holds the lock.
+# 3. If a part of the new version was lost meanwhile, all roots are the old one again.
+
+
+# For each root, the inode that will be live; None if the version has no such root.
+Plan = list[int | None]
+
+
+@contextmanager
+def exclusive_lock(path: Path) -> Iterator[None]:
+    """Holds the lock exclusively. Raises LockedError."""
+    fd = state_lock.open_lock(str(path))
+    try:
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise LockedError(
+                f"a scheduler runs ({path} is held): nothing is installed under it; "
+                "stop it or hand over first"
+            ) from None
+        yield
+    finally:
+        os.close(fd)
+
+
+def is_locked(path: Path) -> bool:
+    """Whether a scheduler runs."""
+    try:
+        with exclusive_lock(path):
+            return False
+    except LockedError:
+        return True
+
+
+def _inode(tree: Tree) -> int | None:
+    found = tree.stat(b"")
+    return found.st_ino if found is not None else None
+
+
+def _is_in_place(root: Root, inode: int | None) -> bool:
+    return _inode(root.live) == inode
+
+
+def _is_lost(root: Root, inode: int | None) -> bool:
+    """Whether the planned inode is on neither side, and another one is live."""
+    live = _inode(root.live)
+    return live is not None and inode is not None and inode not in {live, _inode(root.shadow)}
+
+
+def _exchange(root: Root) -> None:
+    """Swap live tree and shadow; one of them may be missing."""
+    live, shadow = _inode(root.live), _inode(root.shadow)
+    one, other = root.live.top.name, root.shadow.top.name
+    if live is not None and shadow is not None:
+        disk.exchange(root.parent, one, other)
+    elif live is not None:
+        disk.move(root.parent, one, other)
+    elif shadow is not None:
+        disk.move(root.parent, other, one)
+
+
+def _gone(root: Root) -> GoneError:
+    return GoneError(f"the shadow of {root.path} is gone: fetched again")
+
+
+class Switch:
+    def __init__(self, parts: StoreParts) -> None:
+        self.catalog = parts.catalog
+        self.rows = Rows(parts.catalog)
+        self.roots = parts.roots
+        self._watches = parts.watches
+
+    def plan(self) -> Plan:
+        """Record that the shadow will become live; within a transaction. Raises GoneError."""
+        number = self.catalog.shadow_number
+        plan = [self._planned(number, index) for index in range(len(self.roots))]
+        self.catalog.put("switching", json.dumps(plan))
+        return plan
+
+    def recover(self, lock: Path) -> None:
+        """Finish an interrupted switch. Raises LockedError if a scheduler prevents that."""
+        noted = self.catalog.get("switching")
+        if noted is None:
+            return
+        plan = json.loads(noted)
+        if all(map(_is_in_place, self.roots, plan)):
+            self.carry_out(plan)
+            return
+        with exclusive_lock(lock), contextlib.suppress(GoneError):
+            self.carry_out(plan)
+
+    def _planned(self, number: int, index: int) -> int | None:
+        """The inode that will be live; None: the version has no such root."""
+        if self.rows.at(number, index, b"") is None:
+            return None
+        found = self.roots[index].shadow.stat(b"")
+        if found is None:
+            raise _gone(self.roots[index])
+        return found.st_ino
+
+    def carry_out(self, plan: Plan) -> None:
+        """Raises GoneError after a rollback, if a root is lost. After OSError, call recover()."""
+        with self._watches.switching():
+            for root, inode in zip(self.roots, plan, strict=True):
+                root.forget()
+                if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
+                    _exchange(root)
+                disk.sync(root.parent)
+        pairs = zip(self.roots, plan, strict=True)
+        if lost := [root for root, inode in pairs if _is_lost(root, inode)]:
+            self._roll_back(plan)
+            raise _gone(lost[0])
+        with self.catalog.transaction():
+            side = 1 - self.catalog.live
+            self._doubt_our_own()
+            self.catalog.put("live", side)
+            self.catalog.put("switching", None)
+            for index, root in enumerate(self.roots):
+                self._update_signatures(index, root, side)
+
+    def _doubt_our_own(self) -> None:
+        """Mark the files as doubtful that our own scheduler wrote, as they become the shadow.
+
+        They may differ from our last version without a new signature, for example by mapped memory.
+        """
+        number = self.catalog.live_number
+        taken = self.catalog.version(number)
+        if taken is not None and taken.line.store == self.catalog.number:
+            self.catalog.db.execute(
+                "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
+                "WHERE kind = ? AND born <= ? AND died > ?",
+                (Kind.FILE, number, number),
+            )
+
+    def _roll_back(self, plan: Plan) -> None:
+        for root, inode in zip(self.roots, plan, strict=True):
+            root.forget()
+            if _is_in_place(root, inode) and _inode(root.shadow) is not None:
+                _exchange(root)
+            disk.sync(root.parent)
+        with self.catalog.transaction():
+            self.catalog.lose_shadow()
+            self.catalog.put("switching", None)
+
+    def _update_signatures(self, index: int, root: Root, side: int) -> None:
+        """Update the signatures of a root that is a file: the exchange changed its ctime."""
+        for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
+            row = self.rows.at(self.catalog.version_of(its_side), index, b"")
+            found = tree.stat(b"")
+            was = row.sign(its_side) if row is not None else None
+            if row is None or found is None or was is None or not stat.S_ISREG(found.st_mode):
+                continue
+            now = signature(found)
+            if now[:16] + now[24:] == was[:16] + was[24:]:  # All but the ctime.
+                query = f"UPDATE entries SET sign{its_side} = ? WHERE id = ?"
+                self.catalog.db.execute(query, (now, row.id))
+
+
+# --- Restore an old version; repair the one that is held ---
+
+
+def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Lineage:
+    """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
+    with parts.catalog.transaction():
+        draft = Draft(parts.catalog)
+        draft.back_to(old.id)
+        line = line_of(draft.digest())
+        draft.set_line(line)
+        shadow = _prepare_shadow(parts, draft.number)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
+    return line
+
+
+def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Lineage:
+    """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
+    found = (one for tree in trees for _, one in tree.walk())
+    if all(stat.S_ISDIR(one.st_mode) for one in found):
+        raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
+    try:
+        with parts.catalog.transaction():
+            snapshot = Snapshot(parts, trees=trees)
+            snapshot.collect(PathsToCheck(exact=True))
+            for why in snapshot.not_copied():  # It would be a mixture with the held version.
+                raise StoreError(why)
+            line = line_of(snapshot.draft.digest())
+            snapshot.draft.set_line(line)
+            shadow = _prepare_shadow(parts, snapshot.draft.number)
+    finally:
+        parts.block_cache.close()
+    with contextlib.closing(OpenFile()) as file:
+        _patch_and_switch(parts, shadow, _blocks_in(trees, file))
+    return line
+
+
+def repair_version(parts: StoreParts, held: VersionRow) -> None:
+    """Rebuild the held version from the shadow, the packs and the live files.
+
+    A newer received version is given up, because it occupies the shadow.
+    """
+    if parts.catalog.shadow_number > held.id:
+        with parts.catalog.transaction():
+            parts.catalog.lose_shadow()
+        for number in parts.catalog.unfinished():
+            parts.abandon(number)
+    with parts.catalog.transaction():
+        shadow = _prepare_shadow(parts, held.id)
+    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id))
+
+
+def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
+    shadow = parts.survey(number, everywhere=True)
+    shadow.preserve(parts.packs)
+    return shadow
+
+
+def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
+    shadow.patch(fill)
+    switch = Switch(parts)
+    with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
+        shadow.finish()
+        parts.catalog.finish(shadow.number, (shadow.side,))
+        plan = switch.plan()
+    parts.reader.forget()
+    switch.carry_out(plan)
+
+
+def _blocks_of(parts: StoreParts, source: int) -> Fill:
+    def fill(row: Row, first: int, wanted: bytes, _: int) -> Iterator[tuple[int, bytes]]:
+        parts.reader.forget_files()
+        ref = BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
+        yield first, parts.reader.read(source, ref)
+
+    return fill
+
+
+def _blocks_in(trees: list[Tree], file: OpenFile) -> Fill:
+    def fill(row: Row, first: int, wanted: bytes, _: int) -> Iterator[tuple[int, bytes]]:
+        tree, ref = trees[row.root], BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
+        data = file.read(tree, row.path, first * BLOCK, length_of(ref, row.size))
+        if digests_of(data) != wanted:
+            raise GoneError(f"{disk.printable(tree.full_path(row.path))} changed while it was read")
+        yield first, data
+
+    return fill

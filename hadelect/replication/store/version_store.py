@@ -1,0 +1,729 @@
+"""The store: turns files on this disk into versions, and back. No network, no asyncio, no policy.
+
+1. At every instant, and after a crash at every instant, the live files are the old version or
+   the new one, never a mixture; a version that was reported as held is held.
+2. Nothing is installed while a scheduler holds the lock.
+3. Nothing outside the roots, their shadows and the store is touched, whatever a peer says.
+
+One thread at a time (`read_only` has its own); calls block on the disk. Anything may raise
+StoreError (the disk is full, broken, read-only): then the live files are what they were, and the
+call may be repeated.
+"""
+
+import contextlib
+import fcntl
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Self
+
+from hadelect.config.replication import never
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication.effects import Save
+from hadelect.core.replication.records import Provenance
+from hadelect.core.replication.saving import before_break
+from hadelect.core.versions import (
+    BreakCause,
+    Lineage,
+    Version,
+    as_break,
+    break_after,
+    continues,
+    newer,
+)
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
+from hadelect.replication.files.catalog import NOTHING, Catalog, Draft, VersionRow, change_of
+from hadelect.replication.files.disk import (
+    EmptyStateError,
+    GoneError,
+    LockedError,
+    ParentReplacedError,
+    StoreError,
+    printable,
+    store_errors,
+)
+from hadelect.replication.files.file_tree import Root
+from hadelect.replication.files.manifest import EntryChange, Refused
+from hadelect.replication.store import damage
+from hadelect.replication.store.incoming import IncomingVersion
+from hadelect.replication.store.last_writes import LastWrites
+from hadelect.replication.store.provenance_file import ProvenanceFile
+from hadelect.replication.store.read_only_store import ReadOnlyStore
+from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy
+from hadelect.replication.store.saver import Saver
+from hadelect.replication.store.shadow import RotCheck
+from hadelect.replication.store.snapshot import (
+    LineOf,
+    Order,
+    PathsToCheck,
+    Snapshot,
+    has_content,
+    take_snapshot,
+)
+from hadelect.replication.store.store_parts import (
+    CatchUp,
+    StoreParts,
+    chosen,
+    is_behind,
+    recover_catch_up,
+)
+from hadelect.replication.store.switch import (
+    Switch,
+    exclusive_lock,
+    is_locked,
+    repair_version,
+    restore_files,
+    restore_version,
+)
+from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_long
+from hadelect.supervisor import state_lock
+
+# --- Options and answers of the store ---
+
+
+@frozen_struct
+class Options:
+    lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a scheduler runs.
+    keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
+
+
+@frozen_struct
+class Comparison:
+    """The live files compared with the held version."""
+
+    dirty: bool  # They differ from it, or files exist although no version is held.
+    missing: str = ""  # A message if a root of the held version is missing.
+    empty: bool = False  # The held version has content, the live files have none.
+    warnings: tuple[str, ...] = ()  # Sockets, devices, ... that are left out; one sentence each.
+    other_directory: bool = False  # They differ, and are not where the held version was.
+
+
+@frozen_struct
+class KeptVersion:
+    """A version that can be shown and restored."""
+
+    line: Lineage
+    taken_at: float  # When it came here; time.time(), for people.
+    entries: int
+    size: int  # Bytes of its files.
+    live: bool  # It is the held version.
+
+
+# --- Opening, with recovery from a crash ---
+
+
+def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[StoreParts, int]:
+    """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError.
+
+    `used`: the lock that is held while a scheduler runs.
+    """
+    for root in roots:
+        if why := _root_error(root):
+            raise StoreError(f"STATE_FILE {root}: {why}")
+        if not root.parent.is_dir():
+            raise EmptyStateError(f"STATE_FILE: {root.parent} is not there: mount it, or make it")
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    lock = _locked(directory)
+    with ExitStack() as held:
+        held.callback(os.close, lock)
+        catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
+        trees = [Root(root) for root in roots]
+        packs = Packs(directory / "packs", catalog)
+        reader = Reader(catalog, trees, packs)
+        caches = BlockCache(directory), EarlyCopies(trees)
+        parts = StoreParts(catalog, trees, packs, reader, RotCheck(), Watches(trees), *caches)
+        Switch(parts).recover(used)
+        recover_catch_up(parts)
+        for number in catalog.unfinished():
+            parts.abandon(number)
+        held.pop_all()  # The store owns the lock from here on.
+    return parts, lock
+
+
+def _locked(directory: Path) -> int:
+    fd = os.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(fd)
+        raise StoreError(f"{directory} is in use by another replication daemon: end it") from None
+    return fd
+
+
+def _root_error(root: Path) -> str:
+    if not root.is_absolute():
+        return "not an absolute path"
+    for why, remedy in never(root):
+        return f"it {why}; {remedy}"
+    return ""
+
+
+# --- For the supervisor: which files must exist when a scheduler starts ---
+
+
+class ExpectedFiles:
+    """The list of the held version's roots, which the supervisor checks before a start."""
+
+    def __init__(self, parts: StoreParts, lock: Path) -> None:
+        self._parts = parts
+        self._path = state_lock.precheck_path(str(lock))
+
+    def write(self, *, seen: bool = True) -> None:
+        """Write the list if it changed. On a full disk the old one stays until the next version."""
+        parts = self._parts
+        held = parts.catalog.live_number
+        taken = parts.catalog.version(held) if held != NOTHING else None
+        rows = parts.reader.rows
+        tops = [
+            (str(root.path), rows.at(held, index, b"")) for index, root in enumerate(parts.roots)
+        ]
+        roots = [path for path, top in tops if taken is not None and top is not None]
+        filled = [path for path, top in tops if path in roots and top is not None and top.size]
+        with contextlib.suppress(OSError):
+            content = taken is not None and taken.size > 0
+            state_lock.write_precheck(self._path, roots, filled, content=content, seen=seen)
+
+    def missing(self) -> str:
+        """Why a start would be refused now; "" = it would not."""
+        return state_lock.precheck(self._path)
+
+    def waive(self) -> None:
+        """Expect no files until the next version or installation. Thread-safe. Raises OSError."""
+        state_lock.write_precheck(self._path, [], [], content=False)
+
+
+# --- The store ---
+
+CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
+LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
+SAME_ACCIDENT_SECONDS = 3600.0
+MOST_ALARMS = 6  # With so many, one more accident of the same kind is not saved.
+
+
+class Store:
+    """Create it with open(), and close() it after use."""
+
+    held: Lineage | None  # The last version installed (standby) or taken (leader), if any.
+    received: Lineage | None  # Complete on this disk and not installed yet (the lock was held).
+    warnings: tuple[str, ...]  # Of the last look or snapshot.
+    not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
+    watches: Watches  # Any thread may use them.
+    read_only: ReadOnlyStore  # Serves the peers, in another thread.
+    keep: int  # As in Options; may be set at any time, counts from the next version on.
+    # Why nothing may be written now, with path and remedy; "" = it may. The argument: whether the
+    # work serves to replace the live files. Otherwise it takes a version of them.
+    obstacle: Callable[[bool], str]
+
+    @classmethod
+    def open(cls, directory: Path, roots: Sequence[Path], options: Options) -> Self:
+        """`directory`: $(HAD_STATE_DIR)/replication, made if needed, for one process at a time.
+
+        Ends an installation that was interrupted. Raises StoreError: a root is a mount point, a
+        symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
+        """
+        with store_errors(directory), ExitStack() as held:
+            parts, lock = open_parts(directory, roots, options.lock)
+            held.callback(os.close, lock)
+            held.callback(parts.close)
+            store = cls(parts, lock, directory, options)
+            held.pop_all()
+        return store
+
+    def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
+        """Takes ownership of the results of open_parts()."""
+        self.warnings = ()
+        self._parts, self._lock, self._options = parts, lock, options
+        self.keep = options.keep
+        self.obstacle = lambda _: ""
+        self.provenance_file = ProvenanceFile(directory, parts.roots)
+        self._copies = SavedCopies(directory / "aside", parts.roots)
+        self._saver = Saver(parts, self._copies)
+        self.watches = parts.watches
+        self._last_writes = LastWrites(parts)
+        self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
+        self._incoming: IncomingVersion | None = None
+        self._catch_up: CatchUp | None = None
+        self._lost = NOTHING  # The version that the shadow cannot catch up with.
+        self.expected_files = ExpectedFiles(parts, options.lock)
+        self._read_held()
+        self.expected_files.write(seen=False)
+        if not self.provenance_file.stored.directory:  # An earlier release has not said.
+            self._note_directory()
+
+    def close(self) -> None:
+        with contextlib.suppress(StoreError):  # The next open() recovers.
+            self._end_unfinished_work()
+        self.read_only.close()
+        self._copies.close()
+        self._parts.close()
+        os.close(self._lock)
+
+    @property
+    def number(self) -> int:
+        """See Catalog.number."""
+        return self._parts.catalog.number
+
+    def _end_unfinished_work(self, *, shadow: bool = True) -> None:
+        """Finish or abandon interrupted work. `shadow`: stop a running catch-up too.
+
+        Raises ParentReplacedError if our open directories are no longer those of STATE_FILE.
+        """
+        with store_errors("STATE_FILE"):
+            if hidden := [
+                root.path.parent for root in self._parts.roots if root.parent_was_replaced()
+            ]:
+                raise ParentReplacedError(f"{hidden[0]} was replaced: was something mounted there?")
+        if shadow and self._catch_up is not None:
+            self._catch_up.close()
+            self._catch_up = None
+        if self._incoming is not None:
+            self._incoming.close()
+            self._incoming = None
+        self._parts.reader.forget()
+        with store_errors("STATE_FILE"):
+            Switch(self._parts).recover(self._options.lock)
+        for number in self._parts.catalog.unfinished():
+            self._parts.abandon(number)
+        self._read_held()
+
+    def _refuse_obstacle(self, *, replaces: bool) -> None:
+        if because := self.obstacle(replaces):
+            raise StoreError(because)
+
+    def _read_held(self) -> None:
+        catalog = self._parts.catalog
+        live, shadow = catalog.live_number, catalog.shadow_number
+        held, received = catalog.version(live), catalog.version(shadow)
+        self.held = held.line if held is not None else None
+        whole = received is not None and shadow > live and not catalog.has_doubtful()
+        self.received = received.line if received is not None and whole else None
+
+    def _after_new_version(self, *, seen: bool = True) -> None:
+        """Drop the versions that are no longer kept. `seen`: the live files match the new one."""
+        self._read_held()
+        self.expected_files.write(seen=seen)
+        if seen:
+            self._note_directory()
+        self._parts.prune(self.keep, tuple(self.read_only.pins))
+
+    def _note_directory(self, *, for_good: bool = False) -> None:
+        """If that fails, the next run takes the files for another directory's, and saves them."""
+        if self.held is not None:
+            with contextlib.suppress(OSError):
+                self.provenance_file.held_is_here(for_good=for_good)
+
+    def persist(self, record: Provenance) -> None:
+        with store_errors("the provenance of STATE_FILE"):
+            self.provenance_file.keep(record, self.held)
+
+    def is_in_use(self) -> bool:
+        """Whether a scheduler runs on the live files."""
+        with store_errors(self._options.lock):
+            return is_locked(self._options.lock)
+
+    def last_changed(self) -> float:
+        """When anybody changed the live files last; time.time()."""
+        with store_errors("STATE_FILE"):
+            return damage.last_changed(self._parts.roots)
+
+    def look(self, *, exact: bool = False) -> Comparison:
+        """Compare the live files with the held version. An unchanged entry costs one stat().
+
+        `exact`: read all files, whatever their times say (memory-mapped writers).
+        """
+        self._end_unfinished_work(shadow=False)
+        catalog = self._parts.catalog
+        with store_errors("STATE_FILE"), catalog.transaction():
+            snapshot = Snapshot(self._parts)
+            if snapshot.held == NOTHING:
+                dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
+            else:
+                dirty = snapshot.dirty(PathsToCheck(exact=exact))
+            self.warnings = snapshot.warnings()
+            missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
+            if dirty and not missing and not empty:
+                missing = self.expected_files.missing()
+            catalog.erase(snapshot.draft.number)
+        if not dirty and not missing:
+            self.expected_files.write()
+            self._note_directory()
+        elsewhere = dirty and self.provenance_file.is_other_directory
+        return Comparison(dirty, missing, empty, self.warnings, elsewhere)
+
+    def snapshot(
+        self,
+        line_of: LineOf,
+        *,
+        exact: bool = False,
+        accept_empty: bool = False,
+        gap: BreakCause | None = None,
+        unsaved: bool = False,
+    ) -> Lineage | None:
+        """Take a consistent snapshot of the live files, as the version that `line_of` names.
+
+        Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
+        `line_of`, if nothing has changed; mark() makes a version in that case. `gap` and `unsaved`
+        are as in the policy's Snapshot. Raises UnstableError, NoRoomToSaveError, and
+        EmptyStateError unless `accept_empty`.
+        """
+        self._refuse_obstacle(replaces=False)
+        self._end_unfinished_work()
+        with store_errors("STATE_FILE or its shadow"), self._saver.piece_of_work(waived=unsaved):
+            if gap is BreakCause.POWER_CUT:
+                with contextlib.suppress(LockedError), exclusive_lock(self._options.lock):
+                    damage.refill_emptied(self._parts)
+            if gap is BreakCause.OTHER_DIRECTORY:
+                self._refuse_unused_directory()
+            order = Order(lambda draft: self._name(draft, line_of, gap), exact, accept_empty)
+            return self._take(order)
+
+    def _refuse_unused_directory(self) -> None:
+        """A disk that is mounted under the scheduler is not the state until that writes to it."""
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        if held is None or not self.provenance_file.is_other_directory:
+            return
+        if damage.last_written(self._parts.roots) <= held.taken_at:
+            raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
+
+    def compare_early(self) -> None:
+        """The scheduler is about to stop: do now what last_snapshot() need not wait for."""
+        with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
+            self._last_writes.compare()
+
+    def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage | None:
+        """As an exact snapshot(), after the scheduler has ended. It reads less."""
+        self._end_unfinished_work(shadow=False)
+        with store_errors("STATE_FILE"):
+            exact = not self._last_writes.note_suspects()
+        line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
+        self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
+        return line
+
+    def _take(self, order: Order) -> Lineage | None:
+        gaps = self._last_writes.gaps()
+        taken = take_snapshot(self._parts, order)
+        if order.exact:
+            self._last_writes.all_known(gaps)
+        self.warnings, self.not_copied = taken.warnings, taken.not_copied
+        self._after_new_version()
+        return taken.line
+
+    def _name(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
+        """The line of a stable draft. If it is a break, what it replaces is saved first."""
+        line, catalog = line_of(draft.digest()), self._parts.catalog
+        held = catalog.version(catalog.live_number)
+        if held is None or held.line.version.digest == line.version.digest:
+            return as_break(line, gap if gap is BreakCause.ADOPTED else None)
+        found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
+        if found is not None and not self._has_alarmed(found, held):
+            gap = found
+        if gap is not None:
+            self._save_held(held, before_break(gap), gap)
+        return as_break(line, gap)
+
+    def _save_held(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
+        """Whether it is saved. It may be from the middle of a deletion: then the largest version
+        before it is saved first.
+        """
+        whole = damage.largest_recent(self._parts) if cause is BreakCause.VANISHED else None
+        if whole is not None and whole.id != held.id and self._saver.version(whole, how):
+            how = replace(how, because=f"{how.because}; {whole.line.version} has more files")
+        return self._saver.version(held, how)
+
+    def _has_alarmed(self, cause: BreakCause, held: VersionRow) -> bool:
+        """Whether the last break had this cause, and its copies are enough.
+
+        One `rm -rf` may take many snapshots. And a scheduler whose habits look like an accident
+        must not fill the disk. A copy that is younger than `held` is of an attempt that failed.
+        """
+        last = held.line.last_break
+        if last is None or last.cause is not cause:
+            return False
+        times = [it.taken_at for it in self.saved_copies() if it.alarms]
+        times = [at for at in times if at <= held.taken_at]
+        is_same = any(time.time() - at < SAME_ACCIDENT_SECONDS for at in times)
+        return is_same or len(times) >= MOST_ALARMS
+
+    def mark(self, line_of: LineOf) -> Lineage:
+        """Make a new version with the held content (the first of a term); costs one commit.
+
+        The shadow catches up first, if that is quick. Raises GoneError, and EmptyStateError if the
+        live files are missing.
+        """
+        self.catch_up(LEADER_CATCH_UP_SECONDS)
+        self._end_unfinished_work(shadow=False)
+        catalog = self._parts.catalog
+        side, held = catalog.live, catalog.version(catalog.live_number)
+        if held is None:
+            raise GoneError("there is no version here that could be marked: take a snapshot")
+        if because := self.expected_files.missing():
+            raise EmptyStateError(because)
+        shadow = catalog.version_of(1 - side)
+        with store_errors("the catalog"), catalog.transaction():
+            draft = Draft(catalog)
+            if shadow > held.id:
+                draft.back_to(held.id)
+            line = line_of(draft.digest())
+            draft.set_line(line)
+            catalog.mark_complete(draft.number, (0, 1) if shadow == held.id else (side,))
+        self._after_new_version()
+        return line
+
+    def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
+        """Patch the shadow towards the held version; return whether more is to be done.
+
+        Call it when idle: until it is done, only the live files have all of the last installed
+        version. Raises StoreError.
+        """
+        behind = is_behind(self._parts) and self._incoming is None
+        if not behind or self._lost == self._parts.catalog.live_number:
+            return False
+        if self.obstacle(True):  # No error: a new leader's mark() must go on.
+            return False
+        more = False
+        try:
+            with store_errors("the shadow of STATE_FILE"):
+                self._catch_up = self._catch_up or CatchUp(self._parts)
+                more = self._catch_up.advance(seconds)
+        except GoneError:  # A scheduler overwrote a block; the next snapshot fills the shadow.
+            self._lost = self._parts.catalog.live_number
+        finally:
+            if not more:
+                self._end_unfinished_work()
+        if not more:
+            self._after_new_version(seen=False)
+        return more
+
+    def scan_ahead(self, *, again: bool = False) -> None:
+        """Call it when idle, so that the next version need not wait for a long scan.
+
+        `again`: scan all of the shadow, for the writes that cause no event. Raises OSError.
+        """
+        parts = self._parts
+        number = parts.catalog.shadow_number
+        if self._incoming or self._catch_up or self.received or number == NOTHING:
+            return
+        if again or parts.watches.needs_long_survey():
+            with parts.catalog.transaction():
+                parts.survey(number, everywhere=again)
+            parts.watches.surveyed()
+        written = parts.watches.since_version()
+        if is_long(written) and parts.watches.error is None and not self.is_in_use():
+            parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
+
+    # --- Receiving ---
+
+    def receive(self, line: Lineage, base: Version | None) -> IncomingVersion:
+        """Begin to receive a version, as changes relative to `base` (None: all entries).
+
+        Closes an earlier one. The held version may be received again, to repair it. Raises
+        GoneError if the base is unknown, and Refused if the version is older than the held one or
+        has no digest.
+        """
+        self._refuse_obstacle(replaces=True)
+        self._end_unfinished_work()
+        held = self.held.version if self.held is not None else None
+        # Not the whole line: an earlier release has stored ours without its last break.
+        if line.version != held and not newer(line.version, held):
+            raise Refused(f"version {line.version} is not newer than {held}, which is held")
+        if len(line.version.digest) != 64 or set(line.version.digest) - set("0123456789abcdef"):
+            raise Refused(f"version {line.version} has no digest")
+        number = self._parts.catalog.need(base).id if base is not None else None
+        with store_errors("the catalog"):
+            self._incoming = IncomingVersion(self._parts, line, number, self._read_held)
+        return self._incoming
+
+    def install(
+        self,
+        line: Lineage,
+        save_live: Save | None = None,
+        save_held: Save | None = None,
+        *,
+        unsaved: bool = False,
+    ) -> None:
+        """Switch the live files to the received version. After LockedError it stays received.
+
+        What it replaces is saved first, under the same lock, as in the policy's Install.
+        """
+        self._refuse_obstacle(replaces=True)
+        self._end_unfinished_work()
+        if line not in {self.received, self.held}:
+            raise GoneError(f"version {line.version} was not received: nothing is installed")
+        with self._replacing("STATE_FILE", unsaved=unsaved):
+            self._save(line, save_live, save_held)
+            if line == self.received:
+                switch = Switch(self._parts)
+                with self._parts.catalog.transaction():
+                    plan = switch.plan()
+                switch.carry_out(plan)
+            elif self.look(exact=save_live is not None).dirty:
+                held = self._parts.catalog.need(line.version)
+                repair_version(self._parts, held)
+            else:  # Our scheduler may have written these files, and never synced them.
+                for root in self._parts.roots:
+                    disk.sync_all(root.parent)
+
+    @contextlib.contextmanager
+    def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
+        """For work that may switch the live files. `what`: the subject of its errors."""
+        side = self._parts.catalog.live
+        with (
+            store_errors(what),
+            exclusive_lock(self._options.lock),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
+            yield
+            if self._parts.catalog.live != side:
+                self._last_writes.all_known(self._last_writes.gaps())
+                self._saver.switched_out()
+            self.expected_files.write()  # Before the lock allows a start.
+        self._parts.reader.forget()
+        self._after_new_version()
+
+    def _save(self, line: Lineage, save_live: Save | None, save_held: Save | None) -> None:
+        """Before a kept or received version replaces the live files."""
+        catalog = self._parts.catalog
+        held, new = catalog.version(catalog.live_number), catalog.need(line.version)
+        held_stays = continues(line, self.held)
+        if held is not None and save_held is not None:
+            held_stays = self._save_held(held, save_held, break_after(line, held.line))
+        if save_live is not None:
+            stay = (new.id, catalog.live_number if held_stays else NOTHING)
+            self._saver.live(save_live, others=stay)
+
+    # --- Old versions and saved copies ---
+
+    def versions(self) -> list[KeptVersion]:
+        """Newest first, without those that are about to be dropped."""
+        live = self._parts.catalog.live_number
+        taken = self._parts.catalog.versions()
+        kept = chosen(taken, self.keep, time.time())
+        return [
+            KeptVersion(one.line, one.taken_at, one.entries, one.size, one.id == live)
+            for one in taken
+            if one.id in kept or one.id == live
+        ]
+
+    def entries(self, version: Version) -> Iterator[EntryChange]:
+        """For people: each entry once, without blocks. Raises GoneError."""
+        number = self._parts.catalog.need(version).id
+        return (change_of(row) for row in self._parts.reader.rows.of(number))
+
+    def restore(self, source: Version | str, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
+        """Make an old version or a saved copy live again, as a break. What it replaces is saved.
+
+        Raises GoneError, LockedError, NoRoomToSaveError.
+        """
+        self._refuse_obstacle(replaces=True)
+        self._end_unfinished_work()
+        parts = self._parts
+        wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
+
+        def name(digest: str) -> Lineage:
+            return as_break(line_of(digest), BreakCause.RESTORED)
+
+        with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
+            self._save_all(before_break(BreakCause.RESTORED))
+            if isinstance(wanted, SavedCopy):
+                with self._copies.trees_of(wanted.path) as trees:
+                    line = restore_files(parts, trees, name)
+            else:
+                line = restore_version(parts, wanted, name)
+        return line
+
+    def _save_all(self, how: Save) -> None:
+        """The held version, and the live files if they have more."""
+        catalog, dirty = self._parts.catalog, self.look(exact=True).dirty
+        held = catalog.version(catalog.live_number)
+        is_saved = held is not None and self._saver.version(held, how)
+        if dirty:
+            self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
+
+    def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
+        """Make the live files a version, as a break. The held version is saved.
+
+        Raises EmptyStateError, LockedError, NoRoomToSaveError, UnstableError.
+        """
+        self._refuse_obstacle(replaces=False)
+        self._end_unfinished_work()
+        with (
+            store_errors("STATE_FILE or its shadow"),
+            exclusive_lock(self._options.lock),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
+            if not any(has_content(root.live) for root in self._parts.roots):
+                raise EmptyStateError(
+                    "there is nothing to adopt: no file of STATE_FILE has content"
+                )
+            name = partial(self._name, line_of=line_of, gap=BreakCause.ADOPTED)
+            line = self._take(Order(name, exact=True, accept_empty=True, always=True))
+        assert line is not None
+        self._note_directory(for_good=True)
+        return line
+
+    def save_for_drill(self, because: str) -> SavedCopy | None:
+        """Save the held version, if there is one. Raises GoneError, NoRoomToSaveError."""
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        if held is None or not held.size:
+            return None
+        with store_errors("the saved copy"):
+            return self._saver.for_drill(held, because)
+
+    @property
+    def just_saved(self) -> list[SavedCopy]:
+        """What the last piece of work has saved; the live files first."""
+        return self._saver.saved
+
+    @property
+    def just_lost(self) -> str:
+        """A warning if the last piece of work has replaced writes that it could not save."""
+        return self._saver.lost
+
+    def saved_copies(self) -> list[SavedCopy]:
+        """Oldest first."""
+        return self._copies.all()
+
+    def saved_copy(self, name: str) -> SavedCopy:
+        """By its name or path. Raises StoreError if there is none."""
+        with store_errors(name):
+            return self._copies.named(name)
+
+    def source_named(self, name: str) -> Version | str:
+        """What `state restore NAME` means: a kept version, or a saved copy. Raises StoreError.
+
+        A warning names the copy, so that wins if both have this name. Not a copy of an earlier
+        release, which held other files than its version, nor one that has lost a file.
+        """
+        kept = {str(one.line.version): one.line.version for one in reversed(self.versions())}
+        with store_errors(name):
+            copies = self.saved_copies()
+            copy = next((one for one in copies if one.is_named(name)), None)
+            if (version := kept.get(name)) and not (copy and self._wins(copy, version)):
+                return version
+        if copy is not None:
+            return copy.name
+        versions, saved = ", ".join(reversed(kept)), ", ".join(one.name for one in copies)
+        raise GoneError(
+            f"{printable(name[:100])} is not kept here; there is: {versions or 'none'};"
+            f" saved copies: {saved or 'none'}"
+        )
+
+    def _wins(self, copy: SavedCopy, version: Version) -> bool:
+        if copy.digest != version.digest:
+            return bool(copy.digest)
+        number = self._parts.catalog.need(version).id
+        return self._copies.holds(copy, self._parts.reader.rows, number)
+
+    def forget(self, name: str) -> None:
+        """Delete a saved copy. Raises StoreError if there is none of this name."""
+        with store_errors(name):
+            self._copies.forget(name)
+
+    def rotten(self) -> list[Path]:
+        """The damaged files that were found and repaired since the last call."""
+        found = self._parts.rot_check.rotten()
+        return [self._parts.roots[root].path / os.fsdecode(path) for root, path in found]

@@ -1,0 +1,265 @@
+"""Finds the writes to the live files that inotify does not report.
+
+    a shared mapping        no event, and no new time after the first write to a page: read the file
+    a file open for writing it may be mapped between two checks: stat()
+    a hard link elsewhere   the event goes to the other directory: stat()
+    no watches left         stat() of all entries
+
+Paths are absolute here. Nothing is written, locked or kept open.
+"""
+
+import contextlib
+import errno
+import itertools
+import os
+import stat
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from xxhash import xxh3_128
+
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import next_data
+from hadelect.replication.files.file_tree import (
+    AHEAD_NS,
+    RECENT_NS,
+    EntryPath,
+    joined,
+    parent_of,
+    recent,
+    signature,
+    too_long,
+)
+from hadelect.replication.watching.open_files import Inode, Processes
+
+# --- What the next snapshot must read ---
+
+
+class UnseenPaths:
+    """One thread adds paths, and the store's thread takes them."""
+
+    def __init__(self) -> None:
+        self.mapped: frozenset[EntryPath] = frozenset()  # They may change at any time.
+        self._added: set[EntryPath] = set()
+        self._taken: set[EntryPath] = set()
+        self._lock = threading.Lock()
+
+    def add(self, entries: Iterable[EntryPath]) -> None:
+        with self._lock:
+            self._added.update(entries)
+
+    def take(self) -> frozenset[EntryPath]:
+        """The paths to read. Each call returns them again, until done()."""
+        with self._lock:
+            self._taken |= self._added
+            self._added = set()
+        return self.mapped | self._taken
+
+    def done(self) -> None:
+        """A snapshot has read all that take() has returned."""
+        self._taken = set()
+
+
+# --- The live files by their absolute paths ---
+
+# A snapshot names the entries that we may not read.
+NOT_THERE = FileNotFoundError, NotADirectoryError, PermissionError
+
+
+class LivePaths:
+    def __init__(self, roots: Sequence[Path]) -> None:
+        self.roots = tuple(os.fsencode(root.parent.resolve() / root.name) for root in roots)
+        self._prefixes = tuple(root + b"/" for root in self.roots)
+
+    def absolute(self, entry: EntryPath) -> bytes:
+        root, path = entry
+        return self._prefixes[root] + path if path else self.roots[root]
+
+    def contains(self, path: bytes) -> bool:
+        return path.startswith(self._prefixes) or path in self.roots
+
+    def entry(self, path: bytes) -> EntryPath | None:
+        """None: it is in no root, or no version can hold it."""
+        for index, prefix in enumerate(self._prefixes):
+            if (path + b"/").startswith(prefix):
+                below = path[len(prefix) :]
+                return None if too_long(below) else (index, below)
+        return None
+
+    def entries(self, paths: Iterable[bytes]) -> frozenset[EntryPath]:
+        return frozenset(entry for entry in map(self.entry, paths) if entry is not None)
+
+
+def _walk(tops: Iterable[bytes]) -> Iterator[tuple[bytes, os.stat_result]]:
+    """These entries and all below them, as far as we may look. Raises OSError."""
+    waiting = list(tops)
+    while waiting:
+        path = waiting.pop()
+        found = _lstat(path)
+        if found is None:
+            continue
+        yield path, found
+        if stat.S_ISDIR(found.st_mode):
+            with contextlib.suppress(*NOT_THERE):
+                waiting += [joined(path, name) for name in os.listdir(path)]  # noqa: PTH208 - of bytes
+
+
+def _lstat(path: bytes) -> os.stat_result | None:
+    """Raises OSError: the disk fails."""
+    try:
+        return os.lstat(path)
+    except OSError as error:
+        if isinstance(error, NOT_THERE) or error.errno in {errno.ENAMETOOLONG, errno.ELOOP}:
+            return None
+        raise
+
+
+def _fingerprint(found: os.stat_result | None) -> bytes:
+    """That of a file that has just changed never comes again: its time proves nothing yet."""
+    if found is None:
+        return b""
+    return signature(found) + (b"%d" % time.monotonic_ns() if recent(found) else b"")
+
+
+def _changed_since(found: os.stat_result | None, since_ns: int) -> bool:
+    if found is None:
+        return False
+    return since_ns - RECENT_NS <= found.st_ctime_ns < time.time_ns() + AHEAD_NS
+
+
+# --- Without watches: compare all entries with the last scan ---
+
+
+class Poll:
+    """Keeps one number for each directory. Raises OSError."""
+
+    def __init__(self, paths: LivePaths) -> None:
+        self._paths = paths
+        self._sums = self._scan()
+
+    def changed(self) -> set[bytes]:
+        """The directories (or roots) whose entries have changed since the last call."""
+        before, self._sums = self._sums, self._scan()
+        return {path for path, _ in before.items() ^ self._sums.items()}
+
+    def _scan(self) -> dict[bytes, int]:
+        sums: dict[bytes, int] = {}
+        for path, found in _walk(self._paths.roots):
+            key = path if path in self._paths.roots else parent_of(path)
+            sums[key] = sums.get(key, 0) ^ hash((path, _fingerprint(found)))
+        return sums
+
+
+# --- The files that can change without an event ---
+
+# A new hard link elsewhere causes no event either. Each check looks for one at so many entries.
+SWEEP = 64
+READ_BYTES = 1 << 18
+
+
+class SilentFiles:
+    """Call changed() in one thread at a time; the watcher's thread calls the other methods."""
+
+    def __init__(self, paths: LivePaths, unseen: UnseenPaths) -> None:
+        self._paths = paths
+        self._unseen = unseen
+        self._processes = Processes(paths.roots)
+        self._made_ns = time.time_ns()
+        self._checks_ns = deque([self._made_ns], maxlen=3)  # When the last checks began.
+        self._sweep: Iterator[tuple[bytes, os.stat_result]] | None = None
+        self._linked: dict[bytes, Inode] = {}
+        self._fingerprints: dict[bytes, bytes] = {}  # Of the linked and the open files.
+        self._contents: dict[bytes, bytes] = {}  # Checksums of the mapped files.
+
+    def search_again(self) -> None:
+        """Events were lost: the next check looks for hard links everywhere."""
+        self._sweep = None
+
+    def were_reported(self, paths: set[bytes], new_directories: Iterable[bytes]) -> None:
+        """A snapshot will follow for these paths, so changed() need not repeat them."""
+        if self._sweep is None:
+            return
+        stats = ((path, found) for path in paths if (found := _lstat(path)) is not None)
+        for path, found in itertools.chain(stats, _walk(new_directories)):
+            if self._note_links(path, found) or path in self._fingerprints:
+                self._unseen.add(self._paths.entries([path]))
+                self._fingerprints[path] = _fingerprint(found)
+
+    def was_written_while_open(self, path: bytes) -> bool:
+        """For a file that was just closed. If it was open for longer, changed() has seen it."""
+        return _changed_since(_lstat(path), self._checks_ns[0])
+
+    def changed(self) -> set[bytes]:
+        """The files that have changed since the last call. Raises OSError."""
+        self._checks_ns.append(time.time_ns())
+        self._search_links()
+        files = self._processes.open_files()
+        inodes = {inode for _, inode in files.mapped}
+        mapped = {path for path, _ in files.mapped if self._paths.contains(path)}
+        mapped |= {path for path, inode in self._linked.copy().items() if inode in inodes}
+        opened = set(filter(self._paths.contains, files.opened))
+        changed = self._with_new_times(opened) | self._with_new_content(mapped)
+        self._unseen.add(self._paths.entries(changed))
+        self._unseen.mapped = self._paths.entries(self._contents)
+        return changed
+
+    def _search_links(self) -> None:
+        if self._sweep is None:
+            self._sweep = iter(())
+            entries: Iterable[tuple[bytes, os.stat_result]] = _walk(self._paths.roots)
+        else:
+            entries = list(itertools.islice(self._sweep, SWEEP))
+            if len(entries) < SWEEP:
+                self._sweep = _walk(self._paths.roots)
+        for path, found in entries:
+            self._note_links(path, found)
+
+    def _note_links(self, path: bytes, found: os.stat_result | None) -> bool:
+        if found is None or not stat.S_ISREG(found.st_mode) or found.st_nlink == 1:
+            self._linked.pop(path, None)
+            return False
+        self._linked[path] = found.st_dev, found.st_ino
+        return True
+
+    def _with_new_times(self, opened: set[bytes]) -> set[bytes]:
+        """A file that is not open or linked any more is compared one last time."""
+        changed = set()
+        for path in opened.union(self._linked.copy(), self._fingerprints.copy()):
+            before, found = self._fingerprints.pop(path, None), _lstat(path)
+            is_linked, now = self._note_links(path, found), _fingerprint(found)
+            since_ns = self._made_ns if is_linked else self._checks_ns[0]
+            if _changed_since(found, since_ns) if before is None else before != now:
+                changed.add(path)
+            if is_linked or path in opened:
+                self._fingerprints[path] = now
+        return changed
+
+    def _with_new_content(self, mapped: set[bytes]) -> set[bytes]:
+        """A new mapping counts as a change: nothing tells whether it was written to."""
+        before = self._contents
+        now = {path: _checksum(path) for path in mapped.union(before)}
+        self._contents = {path: now[path] for path in mapped if now[path]}
+        return {path for path, checksum in now.items() if checksum != before.get(path, b"")}
+
+
+def _checksum(path: bytes) -> bytes:
+    """Of the content of a file; b"" if it is none, or we may not read it. Raises OSError."""
+    found = _lstat(path)
+    if found is None or not stat.S_ISREG(found.st_mode):
+        return b""
+    try:
+        fd = os.open(path, disk.READ)
+    except NOT_THERE:
+        return b""
+    total, at = xxh3_128(), 0
+    try:
+        while (at := next_data(fd, at)) < found.st_size and (data := os.pread(fd, READ_BYTES, at)):
+            total.update(b"%d:" % at)
+            total.update(data)
+            at += len(data)
+    finally:
+        os.close(fd)
+    return total.digest()
