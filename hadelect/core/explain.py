@@ -28,6 +28,7 @@ from hadelect.core.queries import (
     reaches,
     seconds,
     turn_of,
+    unready_because,
 )
 from hadelect.core.state import LONG_AGO, Candidacy, LeaderState, PeerView, Phase, State
 from hadelect.core.text import (
@@ -111,8 +112,8 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     else:
         found = tuple(obstacles(rules, state, now))
         yield from (line for line in found if not passes(state, line))
-        if state.fitness.unready:
-            yield hindrance(Topic.NOT_READY, because=state.fitness.unready)
+        if unready := unready_because(state):
+            yield hindrance(Topic.NOT_READY, because=unready)
         yield from waiting(rules, state, now)
         yield from (line for line in found if passes(state, line))
         yield from voters_lines(rules, state, now)

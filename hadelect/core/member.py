@@ -80,6 +80,7 @@ from hadelect.core.queries import (
     reaches,
     standing_of,
     unfit_because,
+    unready_because,
     with_doubt,
 )
 from hadelect.core.replica_gate import UNKNOWN_YET
@@ -571,7 +572,7 @@ def listens_until(rules: Rules, state: State) -> Millis:
 
 def ask_for_place(rules: Rules, state: Draft) -> None:
     """The primary asks the leader for a handover; it never starts beside the leader."""
-    if rules.primary != rules.me or state.fitness.unready or not could_lead(rules, state):
+    if rules.primary != rules.me or unready_because(state) or not could_lead(rules, state):
         state.ask_at = state.spares = None
         return
     assert state.leader is not None

@@ -611,9 +611,15 @@ def leads(rules: Rules, peer: PeerView, now: Millis) -> bool:
 Turn = tuple[bool, int]  # Who stands first: the lower.
 
 
+def unready_because(state: State) -> str:
+    """Return why this member should lead only if nobody else can, or "" if there is no reason."""
+    is_hindered = state.replica is not None and bool(state.replica.hindrance)
+    return state.fitness.unready or ("there is a warning about its state" if is_hindered else "")
+
+
 def own_turn(rules: Rules, state: State) -> Turn:
     """Members whose scheduler would be of no use yet come last, then HAD_LIST decides."""
-    return (bool(state.fitness.unready), rules.position(rules.me))
+    return (bool(unready_because(state)), rules.position(rules.me))
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
@@ -695,7 +701,7 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         longest_lease_ms=longest_lease(rules, state),
         config=state.record.config.id if state.record.config else NO_CONFIG,
         drained_because=state.record.drained_because,
-        unready_because="" if leads else state.fitness.unready,
+        unready_because="" if leads else unready_because(state),
         other_mode=state.durable < state.mode_serial
         or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
         lock=lock_of_leader(rules, state) if rules.uses_lock else "",

@@ -332,14 +332,16 @@ def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
     mine = state.replica
     if mine is None:
         return ""
-    if mine.problem:
-        return f"its last changes could not be handed over: {mine.problem}; --force moves anyway"
+    if trouble := mine.problem or mine.hindrance:
+        return f"its last changes could not be handed over: {trouble}; --force moves anyway"
     if because := no_link(rules, state, to):
         return (
             f"{to} would not get its last changes, the replication daemons of both cannot talk:"
             f" {because}; repair that, or lose the changes with --force"
         )
     theirs = reported_copy(state.peer(to)) if to is not None else None
+    if theirs is not None and theirs.hindrance:
+        return f"{to} may not start on the state: {theirs.hindrance}; --force moves anyway"
     if theirs is None or not too_old(rules, state, theirs):
         return ""
     if theirs.version is None:

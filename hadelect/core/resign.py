@@ -22,7 +22,6 @@ from hadelect.core.queries import (
     is_backed,
     is_candidate_peer,
     leader_lives,
-    reported_copy,
 )
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
@@ -104,9 +103,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
-    if replica_gate.too_old(rules, state, reported_copy(view)):
-        return
-    if not replica_gate.no_link(rules, state, sender):
+    if not replica_gate.handover_refusal(rules, state, sender):
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
 
 

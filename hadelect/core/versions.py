@@ -118,6 +118,9 @@ class Replica:
     # A leadership above all that HAD knows, because of which the copy counts as too old. The
     # members may have lost their records: then the next versions must get a higher term.
     forgotten_term: Term = NO_TERM
+    # `hindrance` is the warning that makes a planned move from or to this member unsafe. Such a
+    # move needs --force. The member stands last in an election, but leads if nobody else can.
+    hindrance: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

@@ -76,7 +76,7 @@ class Break(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -87,6 +87,7 @@ class Replica(_message.Message):
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     FETCHED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     FORGOTTEN_TERM_FIELD_NUMBER: _ClassVar[int]
+    HINDRANCE_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -97,7 +98,8 @@ class Replica(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     fetched_percent: int
     forgotten_term: int
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ...) -> None: ...
+    hindrance: str
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ...) -> None: ...
 
 class Unreachable(_message.Message):
     __slots__ = ("member", "because")

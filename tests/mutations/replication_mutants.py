@@ -25,7 +25,7 @@ REPLICATION = (
     ),
     Mutant(
         "a flush is confirmed by nobody",
-        "core/replication/had_requests.py",
+        "core/replication/flush.py",
         " or is_elsewhere(rules, state, wanted):",
         " or state.held:",
         "the successor starts without what the old leader wrote last",
@@ -78,7 +78,7 @@ REPLICATION = (
     ),
     Mutant(
         "a winner waits for nobody",
-        "core/replication/had_requests.py",
+        "core/replication/prepare.py",
         "    if state.now >= preparing.until:\n        return False\n",
         "    return False\n",
         "more is lost than was said: who still looks at its files has the newest",
@@ -191,7 +191,7 @@ REPLICATION = (
     ),
     Mutant(
         "a leader asks nobody for a state that it lost",
-        "core/replication/had_requests.py",
+        "core/replication/prepare.py",
         "    elif state.writes and not (state.torn and must_repair(state)):\n",
         "    elif state.writes:\n",
         "it leads without a scheduler until an operator comes, though others have the state",

@@ -167,6 +167,7 @@ class Warned:
 
     topic: str
     texts: tuple[str, ...]
+    hinders: bool = False  # The first text is a `Replica.hindrance`, too.
 
 
 @frozen_struct

@@ -8,7 +8,7 @@ explained in hadelect/replication/__init__.py.
    one at a time, under its own term; the same member makes a version of the last writes.
 2. A copy is replaced only by a newer line, and only while no scheduler may run on it (the lock).
    What the newer line does not continue is saved first (saving.py).
-3. A new leader starts on the newest reachable line (had_requests.py). It needs an operator's
+3. A new leader starts on the newest reachable line (prepare.py). It needs an operator's
    consent to lose more than REPLICATION_MAX_LAG (lag.py), or to start without a state that once
    existed.
 """
@@ -17,10 +17,11 @@ from typing import assert_never
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import (
-    had_requests,
+    flush,
     lag,
     lines,
     orders,
+    prepare,
     provenance,
     reports,
     results,
@@ -112,8 +113,8 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:
     """After each event: continue HAD's requests, begin the next work, send reports."""
     reports.persist(state)
-    had_requests.continue_prepare(rules, state)
-    had_requests.continue_flush(rules, state)
+    prepare.continue_prepare(rules, state)
+    flush.continue_flush(rules, state)
     orders.check_waiting_restore(state)
     reports.persist(state)
     work.begin_next(rules, state)
@@ -188,9 +189,9 @@ def on_word_of_had(
             until = Millis(state.now + rules.young_ms)
             state.had = replace(state.had, named=NO_TERM, away_until=until)
         case Prepare():
-            had_requests.on_prepare(rules, state, event)
+            prepare.on_prepare(rules, state, event)
         case Flush():
-            had_requests.on_flush(state, event)
+            flush.on_flush(state, event)
         case Unwanted():
             preparing = None if had.preparing and had.preparing.id == event.id else had.preparing
             flushing = None if had.flushing and had.flushing.id == event.id else had.flushing

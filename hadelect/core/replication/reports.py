@@ -10,7 +10,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines, provenance, terms, work
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.replication.had_requests import ACCEPT, has_not_answered, how_to_go_on
+from hadelect.core.replication.prepare import ACCEPT, has_not_answered, how_to_go_on
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, Role, State
 from hadelect.core.versions import Replica, newer
@@ -78,6 +78,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         warnings=tuple([text for one in state.warned for text in one.texts]),
         fetched_percent=state.job.percent,
         forgotten_term=forgotten_term(rules, state),
+        hindrance=next((one.texts[0] for one in state.warned if one.hinders and one.texts), ""),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

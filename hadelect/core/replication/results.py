@@ -25,7 +25,7 @@ from hadelect.core.replication.events import (
     Snapped,
     TermOpened,
 )
-from hadelect.core.replication.had_requests import ACCEPT
+from hadelect.core.replication.prepare import ACCEPT
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
 from hadelect.core.replication.work import MOST_SAVES, backoff

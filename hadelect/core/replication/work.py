@@ -1,6 +1,6 @@
 """Chooses the next piece of work on the files, one at a time.
 
-A leader whose scheduler runs takes versions. A new leader prepares the start (had_requests.py).
+A leader whose scheduler runs takes versions. A new leader prepares the start (prepare.py).
 Every other member brings its copy up to date:
 
 1. Compare all files, once per run and every REPLICATION_INTERVAL.

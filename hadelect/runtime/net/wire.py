@@ -227,6 +227,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         warnings=fit_warnings(replica.warnings),
         fetched_percent=replica.fetched_percent,
         forgotten_term=replica.forgotten_term,
+        hindrance=fit_warnings([replica.hindrance])[0],
     )
 
 
@@ -274,6 +275,7 @@ def take_replica(message: replication_pb2.Replica) -> Replica:
         warnings=fit_warnings(message.warnings),
         fetched_percent=min(message.fetched_percent, 100) if is_fetching else None,
         forgotten_term=Term(bounded(message.forgotten_term, "forgotten_term", MAX_NUMBER)),
+        hindrance=fit_warnings([message.hindrance])[0],
     )
 
 

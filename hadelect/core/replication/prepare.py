@@ -3,11 +3,10 @@
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines, provenance, terms, work
 from hadelect.core.replication.effects import ErrandDone, Fetch, Matter, Waive
-from hadelect.core.replication.events import UNKNOWN_MS, Flush, Prepare
+from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import (
     Draft,
-    Flushing,
     Peer,
     Preparing,
     ReplicationRules,
@@ -264,60 +263,3 @@ def refuse_prepare(state: Draft, preparing: Preparing, because: str) -> None:
     state.had = replace(state.had, preparing=None, refused=because)
     state.job = replace(state.job, failures=0, again_at=state.now)
     state.do(ErrandDone(preparing.id, ok=False, because=because))
-
-
-# --- Flush: a leader's last write reaches another member before the leadership ends ---
-#
-# It waits for at most REPLICATION_FLUSH_TIMEOUT.
-
-
-def on_flush(state: Draft, asked: Flush) -> None:
-    # HAD asks again if we were restarted, and its leadership may have a new term by then.
-    term = state.had.update.term if state.writes else asked.term
-    flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
-    state.had = replace(state.had, flushing=flushing)
-    state.job = replace(state.job, again_at=state.now)
-
-
-def continue_flush(rules: ReplicationRules, state: Draft) -> None:
-    flushing = state.had.flushing
-    if flushing is None:
-        return
-    outcome = flush_outcome(rules, state, flushing)
-    if outcome is None:
-        return
-    version = state.version
-    if outcome:
-        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {outcome}", version)
-    else:
-        where = flushing.successor or "another member"
-        state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
-    state.had = replace(state.had, flushing=None)
-    state.do(ErrandDone(flushing.id, ok=not outcome, because=outcome))
-
-
-def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
-    """Why it has failed; empty if it is done; None while it goes on."""
-    if not lines.may_write(state, flushing.term):
-        return f"here is {state.version} of a later leadership: nothing is taken"
-    lasted, wanted = state.now - flushing.since, flushing.successor
-    if not flushing.snapped:
-        if state.live.missing or (state.live.looked and not provenance.are_ours(state)):
-            return f"nothing is left to take: {state.live.missing or 'the files were replaced'}"
-        return (state.job.trouble or "it takes too long") if lasted >= rules.flush_ms else None
-    if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
-        return ""
-    if lasted >= rules.flush_ms:
-        return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
-    reached = any(peer.up for peer in state.peers if wanted in {None, peer.name})
-    if lasted >= rules.silent_ms and not reached:
-        return f"the replication daemon of {wanted or 'any other member'} cannot be reached"
-    return None
-
-
-def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Whether that member holds our version; with None, any member."""
-    return any(
-        line is not None and line.version == state.version and wanted in {None, peer.name}
-        for peer, line in lines.reachable(rules, state)
-    )
