@@ -5,7 +5,7 @@ from hadelect.core.events import CommandFinished
 from hadelect.core.frozen import replace
 from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.queries import reaches
-from hadelect.core.state import Candidacy, Check, Draft, PeerView, Phase, ResignState, State
+from hadelect.core.state import Candidacy, Check, Draft, PeerView, Permit, Phase, ResignState, State
 from hadelect.core.vocabulary import (
     NO_TERM,
     OF_STATE,
@@ -94,13 +94,11 @@ def cancel_hooks(state: Draft) -> None:
 # --- Hooks around the scheduler's start and stop ---
 
 
-def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Start the scheduler in the present leadership, after HAD_PRE_START."""
+def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
+    """Run HAD_PRE_START if it is configured. Return whether the start must wait for it."""
     state.hooks = replace(state.hooks, undo=CommandKind.POST_STOP in rules.errands)
-    if CommandKind.PRE_START in rules.errands:
-        ask(rules, state, CommandKind.PRE_START, cause, (old, rules.me))
-    else:
-        start_now(rules, state)
+    ask(rules, state, CommandKind.PRE_START, cause, (old, rules.me))
+    return CommandKind.PRE_START in rules.errands
 
 
 def start_now(rules: Rules, state: Draft) -> None:
@@ -117,10 +115,11 @@ def start_now(rules: Rules, state: Draft) -> None:
 
 def start_after(state: Draft, wait_ms: int) -> None:
     """Plan the next start. Whatever changes the state files until then is not the scheduler."""
-    assert state.leading is not None
+    leading = state.leading
+    assert leading is not None
     state.restart_at = Millis(state.now + wait_ms)
-    if wait_ms and state.leading.started:
-        state.leading = replace(state.leading, backs_off=True)
+    if wait_ms and leading.permit is Permit.GIVEN:
+        state.leading = replace(leading, permit=Permit.LAPSED if leading.started else Permit.NONE)
 
 
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:

@@ -41,6 +41,7 @@ from hadelect.core.state import (
     Draft,
     Gate,
     LeaderState,
+    Permit,
     Phase,
     ResignState,
     State,
@@ -221,7 +222,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         wait_for_resume(rules, state)
     elif event.lacks_state and not leading.lacked:
         # The state was gone: the program is not at fault. The replication daemon must look first.
-        state.leading = replace(leading, lacked=True, must_prepare=True)
+        state.leading = replace(leading, lacked=True, permit=Permit.NONE)
         state.restart_at = state.now
     elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
         commands.start_after(state, rules.heartbeat_ms)
@@ -266,7 +267,7 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 def restart_after_pause(state: Draft) -> None:
     """An administrator may have worked on the state files meanwhile."""
     assert state.leading is not None
-    state.leading, state.restart_at = replace(state.leading, must_prepare=True), state.now
+    state.leading, state.restart_at = replace(state.leading, permit=Permit.NONE), state.now
 
 
 def pause_before(restart_number: int) -> int:
@@ -288,7 +289,7 @@ def restart(rules: Rules, state: Draft) -> None:
     if leading.deadline <= state.now or lacks_state(rules, state):
         commands.start_after(state, rules.heartbeat_ms)
         return
-    if leading.started and not rules.holds and replica_gate.heard_of_newer(rules, state):
+    if leading.started and not rules.holds and replica_gate.heard_of_newer(state):
         make_way_for_newer_state(rules, state, leading)
         return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
@@ -501,10 +502,8 @@ def before_start(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
     """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
-    elif replica_gate.heard_of_newer(rules, state):
-        replica_gate.start(rules, state, run.cause, run.old)
     else:
-        commands.start_now(rules, state)
+        replica_gate.after_hook(rules, state, run.cause, run.old)
 
 
 def before_stop(state: Draft) -> None:
@@ -574,6 +573,8 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
     assert state.leading is not None
     event = logged(Kind.STATE_NOT_READY, scheduler=rules.identity.controllee, because=ran.because)
     stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
+    if ran.outcome is Outcome.FAILED:
+        state.leading = replace(state.leading, permit=Permit.NONE)
     if not stays and (heir := replica_gate.heir(rules, state, state.replica)):
         state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
         resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))

@@ -6,6 +6,7 @@ from typing import Protocol, assert_never
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Message, Probe, ProbeReply
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import (
     Cause,
     CommandKind,
@@ -64,6 +65,12 @@ class Record:
     held_until: Millis = Millis(0)
     hold_expired: bool = False  # This member has waited that long: the hold binds it no more.
     mode: str = ""  # The confirmed HAD_ARBITRATION, or NO_MODE (mode.py); "" = it knows of none.
+    # `mark` is that of the last start that this member knows of (marks.py). It is None only in a
+    # record that an earlier release wrote.
+    mark: StateMark | None = None
+    # `planned_end` is our last term whose scheduler was stopped on purpose. Nothing that this
+    # scheduler wrote may be lost without an alarm.
+    planned_end: Term = Term(0)
 
 
 @frozen_struct

@@ -444,7 +444,7 @@ def of_leader(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
     run = state.gate.run
     if run is not None and run.errand is CommandKind.FLUSH_STATE:
         yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another member")
-    elif run is not None:
+    elif run is not None or state.gate.awaits_mark:
         why = state.gate.because or replica_gate.waits_for(rules, state, mine)
         yield hindrance(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
     if mine.problem:

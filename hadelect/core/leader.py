@@ -26,6 +26,7 @@ from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
 from hadelect.core.queries import (
     credible,
+    last_led,
     next_own_term,
     outranks,
     reaches,
@@ -35,6 +36,7 @@ from hadelect.core.queries import (
 )
 from hadelect.core.roles import change_role
 from hadelect.core.state import Candidacy, Draft, LeaderState, State
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import (
     LOCK,
     MAX_TERM,
@@ -60,7 +62,7 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
         secret_hash=state.secret_hash,
         cause=candidacy.cause,
         old=previous_leader(candidacy),
-        after=replica_gate.last_led(state),
+        after=last_led(state),
         acked=tuple((name, until) for name in voters),
         safe=tuple((name, due) for name in voters),
         longest_ms=candidacy.lease_ms,
@@ -76,7 +78,8 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     replica_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
     # Written because others may ask after a power cut which term was led.
-    state.persist(replace(state.record, led=state.term))
+    mark = state.record.mark if state.replica else StateMark(state.term)
+    state.persist(replace(state.record, led=state.term, mark=mark))
     say_alive(rules, state)
 
 

@@ -7,6 +7,7 @@ and the init of the scheduler enforces the deadline.
 
 import hashlib
 
+from hadelect.core import marks
 from hadelect.core.effects import Extend, Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
@@ -171,7 +172,8 @@ def longest_owed(state: State, lease_ms: Millis) -> Millis:
 
 def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
     """Vote: make the promise, write it to disk, and only then send the vote."""
-    vote = Send(sender, Vote(asked.term, asked.sent_at, copy_now(state, state.now)))
+    mark = marks.newest(state)  # If we have lost our record, the others have told us.
+    vote = Send(sender, Vote(asked.term, asked.sent_at, copy_now(state, state.now), mark))
     until = promise_end(state, sender, asked.lease_ms)
     longest = longest_owed(state, asked.lease_ms)
     state.promise = Promise(asked.term, sender, until, state.peer(sender).life)
@@ -187,7 +189,8 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
     state.leader = state.wanted = state.stand_at = None
     state.started_without_record = False
     record = with_promise(record, state.promise, asked.secret_hash, longest)
-    state.promise_serial = state.persist(replace(record, term=asked.term, vote=sender), vote)
+    record = replace(record, term=asked.term, vote=sender, mark=mark)
+    state.promise_serial = state.persist(record, vote)
 
 
 def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bool:
@@ -198,15 +201,18 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
     until = promise_end(state, leader, alive.lease_ms)
     longest = longest_owed(state, alive.lease_ms)
     state.promise = Promise(alive.term, leader, until, state.peer(leader).life)
-    record = state.record
+    record = marks.with_mark_of(state.record, alive)
+    if record is not state.record:  # One of the writes below follows.
+        state.mark_serial = record.serial + 1
     written = (record.promised_term, record.promised_to) == (alive.term, leader)
     written = written and alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))
     at_once = written and state.durable >= state.promise_serial
     if at_once:
         state.do(ack)
     if written and longest == record.longest_lease_ms and not record.started_without_record:
-        if record.led < alive.term:  # We voted for it. The next winner must learn that it led.
-            state.persist(replace(record, led=alive.term))
+        # The next winner must learn that this member led, and whether it started a scheduler.
+        if record.led < alive.term or record is not state.record:
+            state.persist(replace(record, led=max(record.led, alive.term)))
         return at_once
     state.started_without_record = False
     record = with_promise(record, state.promise, alive.secret_hash, longest)

@@ -20,6 +20,8 @@ it to itself: a `Lock` answers the member's messages from what it finds on the f
    present holder. That holder takes it at once; all others wait for a lease.
 7. A standby writes there once in a lease, to prove that it could take the lock. So does a member
    whose rename has failed: a write makes its machine forget an old listing.
+8. A second file has the state mark (marks.py) in its name. The holder renames it before it renames
+   the lock, so whoever sees the lock's new name sees the mark, too.
 """
 
 from collections.abc import Generator
@@ -44,6 +46,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
+from hadelect.core.versions import NO_MARK, StateMark
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,
@@ -68,6 +71,16 @@ class Claim:
     lease_ms: Millis = Millis(0)
     config: ConfigId = NO_CONFIG
     lock: str = ""  # Tells this lock from any other. It stands beside the name.
+    mark: StateMark = NO_MARK  # It stands beside the name, too.
+    # `marked_by` is the last term whose holder stores a mark before it starts. A holder with a
+    # higher term ran an earlier release or replicated nothing, and may have started without one.
+    marked_by: Term = NO_TERM
+
+    @property
+    def last_start(self) -> StateMark:
+        """Return the mark of the last leadership in which a scheduler may have run."""
+        is_unmarked = self.term > max(self.marked_by, self.mark.term)
+        return StateMark(self.term) if is_unmarked else self.mark
 
 
 # --- What a Lock asks of the file system. Each answer comes with the time when it came. ---
@@ -123,12 +136,15 @@ TRIES = 3  # The lock may get another name while we rename it, or our last answe
 class Lock:
     """The lock, as one member sees it."""
 
-    def __init__(self, me: Name, mark: int, found: Record | None = None) -> None:
+    def __init__(
+        self, me: Name, mark: int, found: Record | None = None, *, replicates: bool = False
+    ) -> None:
         """`mark`: below MARKS, by chance. `found`: the record of an earlier run since this machine
         has booted, which may have held the lock.
         """
         self._me = me
         self._mark = mark
+        self._replicates = replicates
         self._now = Millis(0)  # When the last answer came.
         self._seen: Claim | None = None
         self._seen_at = Millis(0)  # When it was seen first.
@@ -246,19 +262,22 @@ class Lock:
             if denial is not None:
                 break
             if (yield from self._hold(asked.term, asked.lease_ms, asked.sent_at)):
-                return (Vote(asked.term, asked.sent_at),)
+                return (Vote(asked.term, asked.sent_at, mark=self._claim.last_start),)
         refusal = Refused(asked.term, denial or VoteDenial.PROMISED, self._state())
         return (refusal, *(yield from self._news(asked.config)))
 
     def _hold(
-        self, term: Term, lease_ms: Millis, sent_at: Millis
+        self, term: Term, lease_ms: Millis, sent_at: Millis, own: StateMark | None = None
     ) -> Generator[Request, Answered, bool]:
         """Take the lock, or renew it. A shorter lease stands in the name once the authority that a
-        longer one gave is over.
+        longer one gave is over. `own` is the state mark of our member.
         """
         until = max(Millis(sent_at + lease_ms), self._owed_until)
         lease_ms = Millis(until - sent_at)
         claim = replace(self._claim, holder=self._me, term=term, lease_ms=lease_ms)
+        if self._replicates:
+            mark = max(self._claim.last_start, own or NO_MARK, key=lambda one: one.place)
+            claim = replace(claim, mark=mark, marked_by=term)
         if not (yield from self._rename(claim)):
             return False
         self._taken, self._owed_until = term, until
@@ -274,7 +293,11 @@ class Lock:
             if alive.term < self._claim.term or (self._denial(None) and not is_ours):
                 yield from self._ask(Touch())  # Only a request tells the time, or finds a fault.
                 break
-            if (yield from self._hold(alive.term, alive.lease_ms, alive.sent_at)):
+            if (
+                yield from self._hold(
+                    alive.term, alive.lease_ms, alive.sent_at, alive.standing.mark
+                )
+            ):
                 lease_ms = alive.lease_ms
                 break
         return (AliveAck(alive.term, alive.sent_at, lease_ms, self._state()),)
@@ -325,6 +348,8 @@ class Lock:
             longest_lease_ms=self._lease_ms,
             config=claim.config,
             lock=claim.lock,
+            mark=claim.last_start,
+            mark_is_stored=True,
         )
 
 

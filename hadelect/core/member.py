@@ -13,6 +13,7 @@ from hadelect.core import (
     controllee,
     hold,
     leader,
+    marks,
     mode,
     pool_config,
     replica_gate,
@@ -121,13 +122,14 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     Mode majority: a record that is not of the same boot may be a backup that lacks the last
     promise. The member keeps the content, but waits to vote like one without a record.
     """
-    record = replace(found or Record(started_without_record=True), clean=False, serial=1)
+    record = replace(found or Record(started_without_record=True), serial=1)
     record = replace(record, file_lease_ms=rules.lease_ms)
     own = rules
     if record.config is not None:
         rules = pool_config.with_config(rules, record.config, expired=record.hold_expired)
         record = replace(record, longest_lease_ms=max(record.longest_lease_ms, rules.lease_ms))
         record = replace(record, mode=record.mode or rules.identity.arbitration.value)
+    record = replace(marks.at_boot(rules, record), clean=False)
     if not (same_boot and record.held_until):  # Its clock has begun anew.
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
@@ -219,12 +221,21 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
     dispatch(rules, state, event)
     mode.go_on(rules, state)
+    if state.leading is not None and state.replica is not None:
+        keep_marked(rules, state)
     if state.leaderless is not None:
         hold.go_on(rules, state, state.leaderless)
     if rules.errands:
         commands.tell_leader(rules, state)
     if state.ending and state.leading is None:
         resign.write_clean_record(rules, state)
+
+
+def keep_marked(rules: Rules, state: Draft) -> None:
+    """Send a new state mark to the voters at once, and start the scheduler when they have it."""
+    if replica_gate.mark_start(rules, state):
+        leader.say_alive(rules, state)
+    replica_gate.start_if_marked(rules, state)
 
 
 def on_quitting(state: Draft, event: Event) -> None:
@@ -291,7 +302,10 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
     if state.durable < state.mode_serial:  # Others wait for it.
         state.report_due = state.now
+    has_new_mark = state.durable < state.mark_serial <= written.serial
     controllee.store_works(state, written.serial)
+    if has_new_mark:
+        marks.on_stored(rules, state)
     candidate.on_own_vote_durable(rules, state, written)
     leader.on_term_durable(rules, state, written)
 
@@ -411,12 +425,15 @@ def after_restart(standing: PeerState) -> PeerState:
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
-    """A Vote also reports the voter's copy of the state."""
-    if type(message) is not Vote or message.replica is None or view.standing is None:
+    """A Vote also reports the voter's copy of the state, and its state mark."""
+    standing = view.standing
+    if type(message) is not Vote or standing is None:
         return view
-    return replace(
-        view, standing=replace(view.standing, replica=message.replica), copy_reported_at=now
-    )
+    if message.mark is not None:
+        standing = replace(standing, mark=message.mark)
+    if message.replica is None:
+        return replace(view, standing=standing)
+    return replace(view, standing=replace(standing, replica=message.replica), copy_reported_at=now)
 
 
 def peer_state_in(message: Message) -> PeerState | None:
@@ -601,7 +618,7 @@ def tick_leader(rules: Rules, state: Draft) -> None:
         hold.end_expired(state)
     controllee.restart(rules, state)
     commands.tick(state)
-    replica_gate.tick(state)
+    replica_gate.tick(rules, state)
     if state.leading and state.now >= state.leading.alive_due:
         leader.say_alive(rules, state)
 

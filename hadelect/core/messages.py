@@ -6,7 +6,7 @@ digest) that the runtime checks. From a peer of another identity, only its Hello
 """
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import Replica
+from hadelect.core.versions import Replica, StateMark
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,
@@ -67,6 +67,8 @@ class PeerState:
     unready_because: str = ""  # Why its scheduler would be of no use yet.
     other_mode: bool = False  # Its disk still has another mode than its file (mode.py).
     lock: str = ""  # Mode lock: names the lock that its leader uses; "" = not known.
+    mark: StateMark | None = None  # It is that of its record; an earlier release has none.
+    mark_is_stored: bool = False  # That mark has reached its disk.
 
 
 @frozen_struct
@@ -156,12 +158,14 @@ class VoteRequest:
 class Vote:
     """The sender has promised this lease, and its vote is on disk.
 
-    `replica`: a winner must know its voters' copies of the state; a PeerState may be a second old.
+    A winner must know its voters' copies of the state and their marks. A PeerState has both, but
+    may be a second old.
     """
 
     term: Term
     sent_at: Millis
     replica: Replica | None = None
+    mark: StateMark | None = None
 
 
 @frozen_struct

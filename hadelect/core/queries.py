@@ -65,6 +65,12 @@ def led_term(state: State) -> Term:
     return max(state.record.led, state.term)
 
 
+def last_led(state: State) -> Term:
+    """Return the highest term that anybody led, according to us and every peer that we heard."""
+    terms = [peer.standing.led for peer in state.peers if peer.standing]
+    return max(led_term(state), *(term for term in terms if credible(state, term)), NO_TERM)
+
+
 def credible(state: State, term: Term) -> bool:
     """Whether a peer can really know this term."""
     return term <= proven_term(state) + TERM_LEAP
@@ -79,7 +85,8 @@ def believed(state: State, *terms: Term) -> Term:
 def known_term(state: State) -> Term:
     """The term that we report: the highest proven, or named by leaders or holders of state."""
     named = [entry.leadership.term for entry in state.known]
-    return believed(state, *named, term_known_to(state.replica))
+    marked = state.record.mark.term if state.record.mark else NO_TERM
+    return believed(state, *named, marked, term_known_to(state.replica))
 
 
 def term_known_to(copy: Replica | None) -> Term:
@@ -705,4 +712,6 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         other_mode=state.durable < state.mode_serial
         or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
         lock=lock_of_leader(rules, state) if rules.uses_lock else "",
+        mark=state.record.mark,
+        mark_is_stored=state.durable >= state.mark_serial,
     )

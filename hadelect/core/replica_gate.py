@@ -1,17 +1,18 @@
-"""Decides when a leader may start its scheduler on the replicated state.
+"""The start gate decides when a leader may start its scheduler on the replicated state.
 
-1. Elections never wait for versions of the state; the winner does. It starts on the newest state
-   that it heard of, and fetches that first if another member holds it.
-2. Fast path: our copy is ready, and no peer that we hear has or knows a newer one: no delay.
-3. Before Resign, the scheduler's writes are copied elsewhere, or the time for that is over.
-4. Only the replication daemon says whether a scheduler may start on the live files. If it falls
-   silent, its last word holds for a restart after a crash, but not after a pause.
-5. Without replication (`state.replica` is None), the functions here add nothing.
+1. An election never waits for the state. The winner does, in these steps: it asks its replication
+   daemon for a permit (Prepare), runs HAD_PRE_START, has the voters store its mark (marks.py), and
+   starts the scheduler.
+2. Only the restart of a scheduler that has just ended goes without a new permit, because nobody
+   else has had time to change its files. After a backoff the leader asks again, unless the daemon
+   is away. After a pause it always waits for the daemon.
+3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
+4. Without replication (`state.replica` is None), the functions here add nothing.
 """
 
 from collections.abc import Iterator
 
-from hadelect.core import commands
+from hadelect.core import commands, marks
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.frozen import replace
 from hadelect.core.log_events import Kind
@@ -23,25 +24,24 @@ from hadelect.core.queries import (
     electors_heard,
     is_proven_over,
     lag_in_words,
+    last_led,
     leader_lives,
-    led_term,
     reaches,
     reported_copy,
     seconds,
     term_known_to,
     turn_of,
 )
-from hadelect.core.replication.events import LeaderUpdate
-from hadelect.core.state import Draft, Gate, LeaderState, PeerView, ResignState, State
-from hadelect.core.versions import Replica, Version, conflicting, newer, newest
+from hadelect.core.replication.events import LeaderUpdate, Prepare
+from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, ResignState, State
+from hadelect.core.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
 from hadelect.core.vocabulary import (
     MAX_TERM,
-    NO_TERM,
+    PLANNED,
     Cause,
     CommandKind,
     ControlleeState,
     Name,
-    Role,
     Rules,
     Term,
     next_term,
@@ -50,101 +50,153 @@ from hadelect.core.vocabulary import (
 UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 
 
+# --- The steps of a start ---
+
+
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Start the scheduler in the present leadership: at once, or when its state is ready."""
-    mine, leading = state.replica, state.leading
-    assert leading is not None
-    if mine is None or may_start_at_once(rules, state, leading, mine):
-        allow_start(rules, state, cause, old)
+    """Begin a start of the scheduler in the present leadership."""
+    mine = state.replica
+    if mine is None or has_permit(state, mine):
+        run_hook(rules, state, cause, old)
         return
+    state.gate = Gate(since=state.now)
+    if not mine.ready or awaited(rules, state, mine):
+        state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
+    ask_for_permit(rules, state, cause, old)
+
+
+def has_permit(state: State, mine: Replica) -> bool:
+    """Return whether the permit of the last start also covers this restart."""
+    leading = state.leading
+    assert leading is not None
+    if state.silent_when_ready:
+        return leading.permit is not Permit.NONE
+    return leading.permit is Permit.GIVEN and mine.ready
+
+
+def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    assert state.leading is not None
     run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
-    state.gate = Gate(run, state.now, known=newest_heard(state))
-    state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
+    state.leading = replace(state.leading, considered=newest_heard(state))
+    state.gate = replace(state.gate, run=run, retry_at=None)
     state.do(run)
 
 
-def may_start_at_once(rules: Rules, state: State, leading: LeaderState, mine: Replica) -> bool:
-    if leading.must_prepare:
-        return False
-    if leading.started and state.silent_when_ready:
-        return True
-    if leading.backs_off:
-        return False
-    # The daemon must know the last leadership before ours: that leader may have written state.
-    return mine.ready and mine.led >= leading.after and awaited(rules, state, mine) is None
-
-
-def allow_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    assert state.leading is not None
-    wanted = state.replica and awaited(rules, state, state.replica)
-    given_up = wanted[0] if wanted else None
-    state.leading = replace(state.leading, must_prepare=False, backs_off=False, given_up=given_up)
-    commands.start(rules, state, cause, old)
-
-
 def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
-    """Start, unless we have heard of a newer state than the daemon was asked about.
-
-    Example: cm1 has no copy and asks at 10.0. The network heals at 11.5, and HAD hears of cm2's
-    copy. At 12.0 the daemon, whose streams are not up yet, answers that there is none.
-    """
+    """Go on with the start, because the replication daemon has given its permit."""
     mine, leading = state.replica, state.leading
     assert mine is not None
     assert leading is not None
-    state.leading = replace(leading, given_up=newest([state.gate.known, mine.known]))
+    considered = newest([leading.considered, mine.known])
+    state.leading = replace(leading, considered=considered)
     state.gate = Gate()
-    if heard_of_newer(rules, state):
-        start(rules, state, run.cause, run.old)
+    run_hook(rules, state, run.cause, run.old)
+
+
+def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    assert state.leading is not None
+    state.leading = replace(state.leading, permit=Permit.GIVEN)
+    if not commands.begin_start(rules, state, cause, old):
+        after_hook(rules, state, cause, old)
+
+
+def after_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    """Start the scheduler. A first start waits for its mark, and begins anew if it is outdated."""
+    leading = state.leading
+    assert leading is not None
+    if state.replica is None or leading.started:
+        commands.start_now(rules, state)
+    elif heard_of_newer(state):
+        state.leading = replace(leading, permit=Permit.NONE)
+        start(rules, state, cause, old)
     else:
-        allow_start(rules, state, run.cause, run.old)
+        state.gate = Gate(awaits_mark=True)
 
 
-def heard_of_newer(rules: Rules, state: State) -> bool:
-    """Whether a first start was allowed before we heard of a state that it would lack.
+def heard_of_newer(state: State) -> bool:
+    """Return whether no scheduler has run yet, and the permit did not consider a newer version.
 
-    Example: cm2 has no copy and nobody answers. During its HAD_PRE_START, cm1 comes up with one.
+    Example, mode none: cm2 has no copy and nobody answers. During its HAD_PRE_START, cm1 comes up
+    with a copy.
     """
     leading, mine = state.leading, state.replica
     assert leading is not None
-    wanted = mine and not leading.has_run and awaited(rules, state, mine)
-    return bool(wanted and newer(wanted[0], leading.given_up))
+    if mine is None or leading.has_run:
+        return False
+    heard = newest([newest_heard(state), mine.known])
+    return newer(heard, newest([leading.considered, mine.version]))
+
+
+def mark_start(rules: Rules, state: Draft) -> bool:
+    """Write the mark for a first start, and keep it current later. Return whether it is new.
+
+    The term may be raised under a running scheduler, and an operator may restore another state.
+    """
+    leading, mine = state.leading, state.replica
+    assert leading is not None
+    assert mine is not None
+    if not (leading.started or state.gate.awaits_mark):
+        return False
+    state_id = mine.state_id or id_for_copy_without(state, leading, mine)
+    return marks.write(state, writes_under(rules, state), state_id)
+
+
+def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
+    """Return the pool's id for a copy of an earlier release, or a new id for a new state."""
+    pools = marks.newest(state).state_id if mine.version else ""
+    return pools or leading.secret_hash[:STATE_ID_DIGITS]
+
+
+def start_if_marked(rules: Rules, state: Draft) -> None:
+    if state.gate.awaits_mark and marks.is_stored(rules, state):
+        state.gate = Gate()
+        commands.start_now(rules, state)
+
+
+def tick(rules: Rules, state: Draft) -> None:
+    """Ask again after a refusal or a silence, unless the daemon is away and need not be asked."""
+    run, retry_at, mine = state.gate.run, state.gate.retry_at, state.replica
+    if run is None or mine is None or retry_at is None or state.now < retry_at:
+        return
+    if has_permit(state, mine):
+        state.gate = Gate()
+        run_hook(rules, state, run.cause, run.old)
+    else:
+        ask_for_permit(rules, state, run.cause, run.old)
+
+
+def cancel(state: Draft) -> None:
+    """Give up the start or the last copy that the leader waits for."""
+    gate = state.gate
+    if gate.run is None and not gate.awaits_mark:
+        return
+    state.gate = Gate()
+    if gate.run is not None and gate.retry_at is None:
+        state.do(Cancel(gate.run.id))
 
 
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
-    """Why the start has to wait, in words."""
+    """Return why the start has to wait, in words."""
+    if state.gate.awaits_mark:
+        return "the voters have not stored its start yet: see whether their disks take writes"
     wanted = awaited(rules, state, mine)
-    leading = state.leading
-    if wanted is None and leading and (leading.must_prepare or leading.backs_off):
-        return mine.problem or "its replication daemon checks the state files first"
     if wanted is None:
-        unheard = "its replication daemon has not heard yet who led last"
-        return mine.problem or (unheard if mine.ready else "its replication daemon is not ready")
+        return mine.problem or "its replication daemon checks the state files first"
     version, holder = wanted
     here = f"here is {mine.version}" if mine.version else "here is none"
     return f"waits for state {version}{f' from {holder}' if holder else ''}, {here}"
 
 
+# --- What the peers say about their copies ---
+
+
 def awaited(rules: Rules, state: State, mine: Replica) -> tuple[Version, Name | None] | None:
-    """The newest state that a reached peer has or knows, and its holder; None = ours is the newest.
-
-    A version at our place with other content is a different state.
-    """
-    best, holder = mine.version, None
-    for version, name in claims(rules, state, mine):
-        forked = best == mine.version and conflicting(version, best)
-        if forked or newer(version, best):
-            best, holder = version, name
-    return None if best is None or best == mine.version else (best, holder)
-
-
-def claims(
-    rules: Rules, state: State, mine: Replica
-) -> Iterator[tuple[Version | None, Name | None]]:
-    """First the versions that peers hold, with the holder; then versions that are only known."""
+    """Return the newest version that we lack, and a peer in reach that holds it, if one does."""
     heard = [(peer.name, copy) for peer, copy in replicas(rules, state)]
-    yield from ((copy.version, name) for name, copy in heard)
-    yield from ((copy.known, None) for _, copy in heard)
-    yield mine.known, None
+    best = newest([mine.known, *(one for _, copy in heard for one in (copy.version, copy.known))])
+    if best is None or not newer(best, mine.version):
+        return None
+    return best, next((name for name, copy in heard if copy.version == best), None)
 
 
 def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
@@ -164,22 +216,37 @@ def newest_heard(state: State) -> Version | None:
     return newest(version for copy in copies for version in (copy.version, copy.known))
 
 
-def led_before(state: State) -> Term:
-    """The term of the last leadership before the present one."""
-    return state.leading.after if state.leading else NO_TERM
+# --- What the replication daemon is told ---
+
+
+def prepare(rules: Rules, state: State, run: Run) -> Prepare:
+    """Return the request for a permit."""
+    return Prepare(run.id, run.term, newest_heard(state), marks.last_start(rules, state).term)
 
 
 def leader_update(rules: Rules, state: State) -> LeaderUpdate:
-    """The part of the leadership that the replication daemon must know."""
-    leading = state.leading
-    if state.role is Role.LEADER and leading is not None:
-        term, stopped = writes_under(rules, state), is_stopped(rules, state, leading)
-        leaving = state.leaving is not None
-        return LeaderUpdate(
-            state.leader, term, True, leading.started, stopped, state.since, leaving
+    """Return what the replication daemon must know about the leadership and the last start."""
+    leading, mark = state.leading, marks.last_start(rules, state)
+    is_certain, planned_end = marks.is_certain(rules, state, mark), state.record.planned_end
+    if leading is None:
+        leader = (
+            state.leader if leader_lives(state, state.now) or may_lead_on(rules, state) else None
         )
-    leads = leader_lives(state, state.now) or may_lead_on(rules, state)
-    return LeaderUpdate(state.leader if leads else None, last_led(state))
+        return LeaderUpdate(
+            leader, last_led(state), mark=mark, is_certain=is_certain, planned_end=planned_end
+        )
+    return LeaderUpdate(
+        state.leader,
+        writes_under(rules, state),
+        leads=True,
+        started=leading.started,
+        stopped=is_stopped(rules, state, leading),
+        since=state.since,
+        leaving=state.leaving is not None,
+        mark=mark,
+        is_certain=is_certain,
+        planned_end=planned_end,
+    )
 
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
@@ -188,7 +255,8 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     A restart at once does not count: it must not wait for a version of the last writes.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
-    return (ended and (rules.paused or leading.backs_off)) or state.gate.run is not None
+    backs_off = leading.permit is Permit.LAPSED
+    return (ended and (rules.paused or backs_off)) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:
@@ -211,40 +279,11 @@ def writes_under(rules: Rules, state: State) -> Term:
     voted for. (In mode none the leadership itself gets a higher term.)
     """
     forgotten = [copy.forgotten_term for _, copy in replicas(rules, state)]
-    known = max([term_known_to(state.replica), *forgotten])
+    known = max([term_known_to(state.replica), marks.newest(state).term, *forgotten])
     if not known or not rules.counts_votes:
         return state.term
     own = next_term(Term(known - 1), rules.seat(rules.me))
     return max(state.term, own) if own <= MAX_TERM and credible(state, own) else state.term
-
-
-def last_led(state: State) -> Term:
-    """The highest term that anybody led, according to us and every peer that we ever heard."""
-    terms = [peer.standing.led for peer in state.peers if peer.standing]
-    return max(led_term(state), *(term for term in terms if credible(state, term)), NO_TERM)
-
-
-# --- While the start waits ---
-
-
-def tick(state: Draft) -> None:
-    """Repeat a preparation that failed."""
-    gate = state.gate
-    if gate.run is None or gate.retry_at is None or state.now < gate.retry_at:
-        return
-    run = replace(gate.run, id=state.next_run_id(), term=state.term)
-    state.gate = replace(gate, run=run, retry_at=None, known=newest_heard(state))
-    state.do(run)
-
-
-def cancel(state: Draft) -> None:
-    """Cancel the request: nobody waits for the state any more."""
-    gate = state.gate
-    if gate.run is None:
-        return
-    state.gate = Gate()
-    if gate.retry_at is None:
-        state.do(Cancel(gate.run.id))
 
 
 # --- The last copy before Resign ---
@@ -263,6 +302,8 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
     run = Run(state.next_run_id(), CommandKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
     state.gate = Gate(run, state.now, flushed=True)
     state.do(run)
+    if leaving.cause in PLANNED:
+        state.persist(replace(state.record, planned_end=writes_under(rules, state)))
 
 
 # --- Which member could go on with the state ---

@@ -154,6 +154,14 @@ class Offer:
     holders: tuple[Name, ...] = ()
 
 
+class Permit(Enum):
+    """Whether the replication daemon has allowed this leader's scheduler to start."""
+
+    NONE = "none"  # The next start waits for the daemon's answer.
+    GIVEN = "given"  # It has, and nobody but the scheduler has had time to change the files since.
+    LAPSED = "lapsed"  # The scheduler stays down for a backoff. Ask again, if the daemon is there.
+
+
 @frozen_struct
 class LeaderState:
     """State that only a leader has."""
@@ -172,9 +180,9 @@ class LeaderState:
     started: bool = False  # The supervisor was told to start the scheduler.
     has_run: bool = False  # One of its starts got past the exec.
     lacked: bool = False  # The last start found no state, and none has run since.
-    must_prepare: bool = False  # Somebody may have changed the files: the next start asks first.
-    backs_off: bool = False  # The scheduler has ended, and its next start was put off.
-    given_up: Version | None = None  # The last start was allowed without this newer version.
+    permit: Permit = Permit.NONE
+    # `considered` is the newest version that the daemon knew of when it gave the last permit.
+    considered: Version | None = None
     restarting: bool = False  # An operator asked for a restart, and none has run since.
     closed: bool = False  # The supervisor has ended this leadership for good.
     higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
@@ -239,14 +247,14 @@ class Check:
 
 @frozen_struct
 class Gate:
-    """The request to the replication daemon before a start, or after the end of the tree."""
+    """What a leader waits for before a start, or after the end of its scheduler."""
 
     run: Run | None = None  # The present request; with `retry_at`, the one to repeat.
     since: Millis = Millis(0)  # When this start began to wait.
     retry_at: Millis | None = None
     because: str = ""  # Why the last preparation failed.
     flushed: bool = False  # The last copy of this leadership was requested.
-    known: Version | None = None  # The newest that we had heard of when we asked.
+    awaits_mark: bool = False  # The start waits only for the voters to store its mark.
 
 
 class State(Frozen):
@@ -275,6 +283,7 @@ class State(Frozen):
     promise_serial: int = 0
     config_serial: int = 0  # The record that has our agreed configuration.
     mode_serial: int = 0  # The record that has our mode.
+    mark_serial: int = 0  # The record that has our state mark.
     lock_idle_since: Millis | None = None  # It shows no holder, although a leader is heard.
     lock_is_copy: bool = False  # That has lasted for too long.
     was_double: bool = False  # A peer has refused this process for another one of its name.

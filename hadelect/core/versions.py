@@ -13,11 +13,12 @@ A version that no scheduler made from the one before it is a break: a restored b
 state. It has its place in the line, but each member saves what it replaces (`continues`).
 """
 
+import hashlib
 from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple
 
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 ENDS_KEPT = 64  # Earlier terms that a line names; older ones count as not contained.
@@ -84,6 +85,37 @@ class Break:
 
 
 @frozen_struct
+class Origin:
+    """Which state a line of versions belongs to.
+
+    A state gets a random id when it is created, adopted or restored, and its versions inherit it.
+    """
+
+    state_id: str  # It is empty only in a request for a new id (`continued`).
+    # `replaces` is the last leadership that was known when an operator adopted or restored this
+    # state. He has not chosen it over what a later leader wrote.
+    replaces: Term = NO_TERM
+
+
+@frozen_struct
+class StateMark:
+    """The record of a start: a scheduler of `term` may run on the state with this id (marks.py)."""
+
+    term: Term
+    number: int = 0  # It counts how often an operator has replaced the state in this term.
+    state_id: str = ""  # It is empty if the leader did not say; then it matches every state.
+
+    @property
+    def place(self) -> tuple[int, int]:
+        """Return the key by which marks are ordered."""
+        return self.term, self.number
+
+
+NO_MARK = StateMark(NO_TERM)  # No scheduler was ever started.
+STATE_ID_DIGITS = 16
+
+
+@frozen_struct
 class Lineage:
     """A version and its origin: the last version of every earlier term, oldest first."""
 
@@ -91,6 +123,7 @@ class Lineage:
     ends: tuple[TermEnd, ...] = ()
     store: int = 0  # The store that wrote this version; as in End.
     last_break: Break | None = None  # Earlier releases neither send nor keep it.
+    origin: Origin | None = None  # Earlier releases neither send nor keep it.
 
     @property
     def end(self) -> TermEnd:
@@ -121,6 +154,7 @@ class Replica:
     # `hindrance` is the warning that makes a planned move from or to this member unsafe. Such a
     # move needs --force. The member stands last in an election, but leads if nobody else can.
     hindrance: str = ""
+    state_id: str = ""  # It is the id of the installed version's state. Only our own HAD needs it.
 
 
 def newer(one: Version | None, other: Version | None) -> bool:
@@ -182,26 +216,46 @@ def conflicting(one: Version | None, other: Version | None) -> bool:
     return one.place == other.place and one.digest != other.digest
 
 
-def continued(line: Lineage | None, term: Term, digest: str, store: int) -> Lineage:
-    """The next version of `line`, written by this store under this term; the first one for None.
+def is_state_id(text: str) -> bool:
+    """Return whether the text is the id of a state, or is empty."""
+    return len(text) in {0, STATE_ID_DIGITS} and not text.strip("0123456789abcdef")
 
+
+def is_marked_state(line: Lineage, mark: StateMark) -> bool:
+    """Return whether the line is of the marked state, or of one that an operator put in its place.
+
+    If the line or the mark has no id, nothing speaks against it.
+    """
+    origin = line.origin
+    if origin is None or not mark.state_id:
+        return True
+    return origin.state_id == mark.state_id or origin.replaces >= mark.term
+
+
+def continued(
+    line: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
+) -> Lineage:
+    """Return the next version of `line`, or the first one for None, as this store writes it.
+
+    An origin without an id gets a new one, which is as random as the store's number.
     Raises ValueError if the line was written under a higher term: terms never go back.
     """
+    if line is not None and term < line.version.term:
+        raise ValueError(f"version {line.version} cannot be continued under the lower term {term}")
+    sequence = line.version.sequence + 1 if line and term == line.version.term else 1
+    version = Version(term, sequence, digest)
+    if origin is not None and not origin.state_id:
+        drawn = hashlib.sha256(f"{store} {version} {digest}".encode()).hexdigest()
+        origin = Origin(drawn[:STATE_ID_DIGITS], origin.replaces)
     if line is None:
-        return Lineage(Version(term, 1, digest), store=store)
-    last = line.version
-    if term < last.term:
-        raise ValueError(f"version {last} cannot be continued under the lower term {term}")
-    sequence = last.sequence + 1 if term == last.term else 1
-    same_writer = (last.term, line.store) == (term, store)
+        return Lineage(version, store=store, origin=origin)
+    same_writer = (line.version.term, line.store) == (term, store)
     ends = line.ends if same_writer else (*line.ends, line.end)[-ENDS_KEPT:]
-    return Lineage(Version(term, sequence, digest), ends, store, line.last_break)
+    return Lineage(version, ends, store, line.last_break, origin or line.origin)
 
 
 def as_break(line: Lineage, cause: BreakCause | None) -> Lineage:
     """The same version, marked as one that does not continue the one before; unchanged for None."""
     if cause is None:
         return line
-    return Lineage(
-        line.version, line.ends, line.store, Break(line.version.term, line.version.sequence, cause)
-    )
+    return replace(line, last_break=Break(line.version.term, line.version.sequence, cause))

@@ -186,7 +186,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +207,8 @@ class Standing(_message.Message):
     UNREADY_BECAUSE_FIELD_NUMBER: _ClassVar[int]
     OTHER_MODE_FIELD_NUMBER: _ClassVar[int]
     LOCK_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
+    MARK_IS_STORED_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -227,7 +229,9 @@ class Standing(_message.Message):
     unready_because: str
     other_mode: bool
     lock: str
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ...) -> None: ...
+    mark: _replication_pb2.StateMark
+    mark_is_stored: bool
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ...) -> None: ...
 
 class PoolConfig(_message.Message):
     __slots__ = ("id", "now", "before")
@@ -376,14 +380,16 @@ class SendId(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sent_at: _Optional[int] = ..., lease_ms: _Optional[int] = ..., secret_hash: _Optional[str] = ..., proof: _Optional[_Union[Proof, _Mapping]] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ...) -> None: ...
 
 class Vote(_message.Message):
-    __slots__ = ("term", "sent_at", "replica")
+    __slots__ = ("term", "sent_at", "replica", "mark")
     TERM_FIELD_NUMBER: _ClassVar[int]
     SENT_AT_FIELD_NUMBER: _ClassVar[int]
     REPLICA_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     term: int
     sent_at: int
     replica: _replication_pb2.Replica
-    def __init__(self, term: _Optional[int] = ..., sent_at: _Optional[int] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ...) -> None: ...
+    mark: _replication_pb2.StateMark
+    def __init__(self, term: _Optional[int] = ..., sent_at: _Optional[int] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("term", "refusal", "standing")

@@ -54,16 +54,36 @@ class End(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., store: _Optional[int] = ...) -> None: ...
 
 class Line(_message.Message):
-    __slots__ = ("version", "ends", "store", "last_break")
+    __slots__ = ("version", "ends", "store", "last_break", "origin")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     ENDS_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
     LAST_BREAK_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     version: Version
     ends: _containers.RepeatedCompositeFieldContainer[End]
     store: int
     last_break: Break
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., ends: _Optional[_Iterable[_Union[End, _Mapping]]] = ..., store: _Optional[int] = ..., last_break: _Optional[_Union[Break, _Mapping]] = ...) -> None: ...
+    origin: Origin
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., ends: _Optional[_Iterable[_Union[End, _Mapping]]] = ..., store: _Optional[int] = ..., last_break: _Optional[_Union[Break, _Mapping]] = ..., origin: _Optional[_Union[Origin, _Mapping]] = ...) -> None: ...
+
+class Origin(_message.Message):
+    __slots__ = ("state_id", "replaces")
+    STATE_ID_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
+    state_id: str
+    replaces: int
+    def __init__(self, state_id: _Optional[str] = ..., replaces: _Optional[int] = ...) -> None: ...
+
+class StateMark(_message.Message):
+    __slots__ = ("term", "number", "state_id")
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    STATE_ID_FIELD_NUMBER: _ClassVar[int]
+    term: int
+    number: int
+    state_id: str
+    def __init__(self, term: _Optional[int] = ..., number: _Optional[int] = ..., state_id: _Optional[str] = ...) -> None: ...
 
 class Break(_message.Message):
     __slots__ = ("term", "sequence", "cause")
@@ -76,7 +96,7 @@ class Break(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance", "state_id")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +108,7 @@ class Replica(_message.Message):
     FETCHED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     FORGOTTEN_TERM_FIELD_NUMBER: _ClassVar[int]
     HINDRANCE_FIELD_NUMBER: _ClassVar[int]
+    STATE_ID_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -99,7 +120,8 @@ class Replica(_message.Message):
     fetched_percent: int
     forgotten_term: int
     hindrance: str
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ...) -> None: ...
+    state_id: str
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ..., state_id: _Optional[str] = ...) -> None: ...
 
 class Unreachable(_message.Message):
     __slots__ = ("member", "because")
@@ -148,7 +170,7 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -156,6 +178,9 @@ class Told(_message.Message):
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
+    IS_CERTAIN_FIELD_NUMBER: _ClassVar[int]
+    PLANNED_END_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
@@ -163,7 +188,10 @@ class Told(_message.Message):
     stopped: bool
     since: int
     leaving: bool
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ...) -> None: ...
+    mark: StateMark
+    is_certain: bool
+    planned_end: int
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after")
@@ -488,7 +516,7 @@ class Greeting(_message.Message):
     def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ...) -> None: ...
 
 class Advert(_message.Message):
-    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean")
+    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final")
     LINE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -501,6 +529,7 @@ class Advert(_message.Message):
     SENT_AT_FIELD_NUMBER: _ClassVar[int]
     WROTE_FIELD_NUMBER: _ClassVar[int]
     CLEAN_FIELD_NUMBER: _ClassVar[int]
+    IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     line: Line
     known: Version
     leads: int
@@ -513,7 +542,8 @@ class Advert(_message.Message):
     sent_at: int
     wrote: int
     clean: bool
-    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ...) -> None: ...
+    is_final: bool
+    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ..., is_final: _Optional[bool] = ...) -> None: ...
 
 class Asker(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "seal")

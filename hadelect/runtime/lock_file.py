@@ -3,6 +3,7 @@
     id-1f0c…               names this lock: a member uses no other one that lies in its place
     lock-17_term-65_…      the lock itself: all is in its name (core/lock.py)
     list-65.2.json         the agreed configuration that this name names
+    mark-65.0_by-65_9e2…   the state mark, if the state is replicated (core/marks.py)
 
 1. Every look opens the directory anew, so that an NFS client asks its server.
 2. A lock is made once, by an operator or by the first member of a new pool. That member must
@@ -45,6 +46,7 @@ from hadelect.core.lock import (
     queued,
 )
 from hadelect.core.messages import Message
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, Term
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.memory import config_from, config_to
@@ -53,6 +55,7 @@ KNOWN = "lock.id"  # In HAD_STATE_DIR: which lock this member uses.
 FORMAT = 2  # Of list-….json.
 TRIES = 5  # While a file gets another name, a listing of its directory may lack both names.
 NAME = re.compile(r"lock-(\d+)_term-(\d+)_lease-(\d+)_list-(\d+)\.(\d+)_(.+)")
+MARK = re.compile(r"mark-(\d+)\.(\d+)_by-(\d+)_([0-9a-f]{16}|)")
 FREE = "free"  # No member has this name: each has a port.
 
 
@@ -75,6 +78,22 @@ def claim_in(name: str) -> Claim | None:
     number, term, lease_ms, config_term, config_number = map(int, found.groups()[:5])
     holder = None if found[6] == FREE else Name(unquote(found[6]))
     return Claim(number, holder, Term(term), Millis(lease_ms), (Term(config_term), config_number))
+
+
+def mark_name_of(claim: Claim) -> str:
+    mark = claim.mark
+    return f"mark-{mark.term}.{mark.number}_by-{claim.marked_by}_{mark.state_id}"
+
+
+def marks_in(names: list[str]) -> list[Claim]:
+    """Return what the files with a state mark say, the oldest first. There is usually one file."""
+    found = sorted(
+        (int(it[1]), int(it[2]), int(it[3]), it[4]) for it in map(MARK.fullmatch, names) if it
+    )
+    return [
+        Claim(0, mark=StateMark(Term(term), number, state_id), marked_by=Term(by))
+        for term, number, by, state_id in found
+    ]
 
 
 def write_whole(place: Path, text: str) -> None:
@@ -232,7 +251,10 @@ class LockFiles:
                 self._roll_call.end()
                 for older in claims[:-1]:  # A backup was copied over it.
                     (self.directory / name_of(older)).unlink(missing_ok=True)
-                return replace(claims[-1], lock=lock)
+                *older_marks, marked = marks_in(names) or [Claim(0)]
+                for older in older_marks:  # Two members have tried to take the lock at once.
+                    (self.directory / mark_name_of(older)).unlink(missing_ok=True)
+                return replace(claims[-1], lock=lock, mark=marked.mark, marked_by=marked.marked_by)
             if not names:
                 self._make()
         raise LockError(f"{self.directory} has no lock in it. {self._remedy(remove=True)}")
@@ -286,13 +308,33 @@ class LockFiles:
                 raise LockError(f"{why}: mount it writable for this user") from error
 
     def _rename(self, old: Claim, new: Claim) -> bool:
+        has_new_mark = mark_name_of(old) != mark_name_of(new)
         try:
+            if has_new_mark:
+                self._store_mark(old, new)
             (self.directory / name_of(old)).rename(self.directory / name_of(new))
         except FileNotFoundError:
             return False
-        if (old.term, old.config) != (new.term, new.config):
+        if has_new_mark or (old.term, old.config) != (new.term, new.config):
             self._sync()
         return True
+
+    def _store_mark(self, old: Claim, new: Claim) -> None:
+        """Rename the mark's file, which needs no room. Raises FileNotFoundError if `old` is stale.
+
+        The first file is made here. Without room for it, every holder of the lock counts as having
+        started, as with an earlier release.
+        """
+        if old.marked_by:
+            with contextlib.suppress(FileNotFoundError):
+                (self.directory / mark_name_of(old)).rename(self.directory / mark_name_of(new))
+                return
+        (self.directory / name_of(old)).lstat()  # Only who may still get the lock makes a file.
+        try:
+            (self.directory / mark_name_of(new)).touch()
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
 
     def _sync(self) -> None:
         directory = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY)
@@ -379,5 +421,6 @@ def lock_port(
     """None: this pool has no lock. `found`: see `Lock`."""
     if config.arbitration != "lock" or config.lock_file is None:
         return None
-    lock = Lock(Name(config.me.name), secrets.randbelow(MARKS), found)
+    replicates = config.replication is not None
+    lock = Lock(Name(config.me.name), secrets.randbelow(MARKS), found, replicates=replicates)
     return LockPort(lock, LockFiles(config.lock_file, config), hear)

@@ -8,16 +8,25 @@ from typing import Any
 
 from hadelect.core.effects import Record
 from hadelect.core.frozen import as_stored, frozen_struct, replace, stored_names
+from hadelect.core.versions import StateMark, is_state_id
 from hadelect.core.vocabulary import MAX_TERM, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.supervisor import double_slot_file
 
 # A new field takes the next format number, a line in SINCE, and one more sample in
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
-FORMAT = 4
+FORMAT = 5
 # Fields of Record that format 1 lacks, and the first format with them.
-SINCE = {"file_lease_ms": 2, "drained_because": 2, "held_until": 3, "hold_expired": 3, "mode": 4}
-TERMS = ("term", "led", "promised_term")  # The fields of Record that hold a term.
+SINCE = {
+    "file_lease_ms": 2,
+    "drained_because": 2,
+    "held_until": 3,
+    "hold_expired": 3,
+    "mode": 4,
+    "planned_end": 5,
+}
+MARK_SINCE = 5
+TERMS = ("term", "led", "promised_term", "planned_end")  # The fields of Record that hold a term.
 
 
 @frozen_struct
@@ -49,7 +58,8 @@ def encode(memory: Memory) -> bytes:
     config = record.config if record else None
     body = {
         "format": FORMAT,
-        # Format 1 knows the list, but no change of it. Format 3 only lacks the mode.
+        # Format 1 knows the list, but no change of it. Format 3 lacks the mode and the
+        # state mark: a release that drops the mark makes the next one presume a start.
         "readable_by": 3 if config and config.number > 1 else 1,
         "boot_id": memory.boot_id,
         "members": memory.voters.members,
@@ -63,6 +73,8 @@ def encode(memory: Memory) -> bytes:
 def _fields(record: Record) -> dict[str, Any]:
     fields = as_stored(record)
     del fields["config"]
+    mark = record.mark
+    fields["mark"] = mark and [mark.term, mark.number, mark.state_id]
     return fields
 
 
@@ -91,7 +103,7 @@ def _record(body: dict[str, Any], number: int) -> Record:
     """
     known, fields = {}, stored_names(Record)
     for name, default in as_stored(Record()).items():
-        if name == "config" or SINCE.get(name, 1) > number:
+        if name in {"config", "mark"} or SINCE.get(name, 1) > number:
             continue
         if name not in body:
             raise ValueError(f"{name} is missing")
@@ -103,7 +115,18 @@ def _record(body: dict[str, Any], number: int) -> Record:
         if name in TERMS and not 0 <= value <= MAX_TERM:
             raise ValueError(f"{name} is {value}, at most {MAX_TERM} can be")
         known[fields[name]] = value
-    return Record(**known)
+    return Record(**known, mark=_mark(body["mark"]) if number >= MARK_SINCE else None)
+
+
+def _mark(stored: Any) -> StateMark | None:
+    match stored:
+        case None:
+            return None
+        case [int(term), int(number), str(state_id)] if (
+            0 <= term <= MAX_TERM and number >= 0 and is_state_id(state_id)
+        ):
+            return StateMark(Term(term), number, state_id)
+    raise ValueError(f"mark is {stored!r}")
 
 
 def config_to(config: PoolConfig) -> dict[str, Any]:

@@ -3,8 +3,8 @@
 1. Either side may restart alone. Unanswered requests are sent again. Each stream begins with
    what the daemon must know about the leadership.
 2. If nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
-   counts as not answering. Its copy keeps its version, but is not ready. It stops being ready
-   after OVERDUE_SECONDS already: no first start relies on an old report.
+   counts as not answering. Its copy keeps its version, but is not ready. Its lag stops being 0
+   after OVERDUE_SECONDS already.
 3. Every command ends: done, failed, or unknown because the daemon is silent.
 4. The daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
    this process.
@@ -33,7 +33,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
-from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
+from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.state import State
 from hadelect.core.versions import Replica
@@ -44,6 +44,7 @@ from hadelect.runtime.net.redial import backoff, redial
 from hadelect.runtime.net.transport import STREAM_ERRORS, reason
 from hadelect.runtime.net.wire import (
     ProtocolError,
+    put_mark,
     put_version,
     take_replica,
     words,
@@ -154,10 +155,10 @@ class ReplicationClient(Observer):
             return self._envelope(flush=pb.Flush(id=run.id, term=run.term, successor=run.new or ""))
         if run.errand is CommandKind.COMPARE_STATE:
             return self._envelope(compare=pb.Compare(id=run.id))
-        state = self._deps.look()
-        known = put_version(newest_heard(state))
-        asked = pb.Prepare(id=run.id, term=run.term, known=known, after=led_before(state))
-        return self._envelope(prepare=asked)
+        asked = prepare(self._deps.rules(), self._deps.look(), run)
+        known = put_version(asked.known)
+        message = pb.Prepare(id=run.id, term=run.term, known=known, after=asked.after)
+        return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
         self._say(self._envelope(cancel=pb.Cancel(id=number)))
@@ -318,6 +319,9 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
         stopped=update.stopped,
         since=update.since,
         leaving=update.leaving,
+        mark=put_mark(update.mark),
+        is_certain=update.is_certain,
+        planned_end=update.planned_end,
     )
 
 

@@ -27,7 +27,6 @@ from hadelect.core.replica_gate import (
     handover_refusal,
     lacks_daemon,
     leader_update,
-    led_before,
     newest_heard,
     too_old,
 )

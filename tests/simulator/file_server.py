@@ -161,7 +161,9 @@ class LockClient:
         self._daemon = daemon
         found, same_boot = daemon.machine.disk.found()
         mark = daemon.world.dice.randrange(MARKS) if daemon.own.uses_lock else 0
-        self._lock = Lock(daemon.name, mark, found if same_boot else None)
+        self._lock = Lock(
+            daemon.name, mark, found if same_boot else None, replicates=daemon.own.replicates
+        )
         self._waiting: tuple[Message, ...] = ()
         self._busy = False
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, led_before, newest_heard
+from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.replication.effects import ErrandDone
 from hadelect.core.replication.events import Event as ReplicationEvent
-from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Prepare, Unwanted
+from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Unwanted
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Name, Outcome
 from tests.simulator.process import Pipe
@@ -190,7 +190,7 @@ class ReplicaClient:
     def _question(self, had: "Daemon", run: Run) -> ReplicationEvent:
         if run.errand is CommandKind.FLUSH_STATE:
             return Flush(run.id, run.term, run.new)
-        return Prepare(run.id, run.term, newest_heard(had.state), led_before(had.state))
+        return prepare(had.rules, had.state, run)
 
     def _say(self, word: "ReplicationEvent | Daemons") -> None:
         beside = self._beside

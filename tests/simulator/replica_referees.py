@@ -157,7 +157,7 @@ class ReplicaReferees:
         others = store.catalog.note.highest_foreign
         if daemon is not None:
             heard.append(daemon.state.known)
-            others = max(others, daemon.state.terms.highest_foreign)
+            others = max(others, daemon.state.terms.last_start)
         return others >= term or any(version and version.term >= term for version in heard)
 
     def stranger_wrote(self, name: Name) -> None:
@@ -453,7 +453,7 @@ class ReplicaReferees:
         if daemon.machine.rules.identity.arbitration is not Arbitration.NONE:
             return False
         known, state, last = daemon.before_start.known, daemon.state, self._final.term
-        heard = [state.terms.highest_foreign, *[match.led for match in state.lag.matches]]
+        heard = [state.terms.last_start, *[match.led for match in state.lag.matches]]
         heard += [known.term] if known else []
         return not any(term >= last and (term - last) % TERM_STRIDE == 0 for term in heard)
 

@@ -192,7 +192,7 @@ class Files:
     def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._store.catalog.number
         return lambda digest, gap: as_break(
-            continued(effect.onto, effect.term, digest, number), gap
+            continued(effect.onto, effect.term, digest, number, effect.origin), gap
         )
 
 

@@ -214,6 +214,7 @@ class ReplicationDaemon(Sleeper):
             provenance_ms=Millis(now - catalog.persisted_at),
             rebooted=catalog.boot != self.machine.boot,
             in_use=store.locked,
+            planned_end=note.planned_end,
         )
 
     def feed(self, event: Event) -> None:

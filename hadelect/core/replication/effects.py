@@ -12,7 +12,7 @@ from typing import Any, Protocol, assert_never
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import BreakCause, Lineage, Replica, TermEnd, Version
+from hadelect.core.versions import BreakCause, Lineage, Origin, Replica, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---
@@ -59,6 +59,7 @@ class OpenTerm:
     id: int
     onto: Lineage | None
     term: Term
+    origin: Origin | None = None
 
 
 @frozen_struct
@@ -78,6 +79,7 @@ class Snapshot:
     gap: BreakCause | None = None
     unsaved: bool = False  # An operator allows it to go on if there is no room to save.
     last: bool = False  # Full and without a gap, and the next scheduler waits for it.
+    origin: Origin | None = None
 
 
 @frozen_struct
@@ -114,6 +116,7 @@ class Restore:
     onto: Lineage | None
     term: Term
     unsaved: bool = False  # As in Snapshot.
+    origin: Origin | None = None
 
     @property
     def cause(self) -> BreakCause:
@@ -189,6 +192,7 @@ class Note:
     highest_foreign: Term = NO_TERM
     lag: LagRecord | None = None  # On a clock that shows 0 now, …
     lag_of: TermEnd | None = None  # … about this version.
+    planned_end: Term = NO_TERM  # As in LeaderUpdate.
 
 
 class Matter(Enum):

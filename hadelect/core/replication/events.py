@@ -8,7 +8,7 @@ from enum import Enum
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import Lineage, TermEnd, Version
+from hadelect.core.versions import Lineage, StateMark, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
@@ -33,6 +33,7 @@ class Advert:
     sent_at: Millis | None = None  # On the sender's clock; None if not sent.
     asks: int = 0  # Higher than before: answer at once, with an Advert that `echoes` it.
     echoes: int = 0  # The highest `asks` that it had from the receiver on this stream.
+    is_final: bool = False  # The scheduler of `leads` or `wrote` is gone, and `line` has all of it.
 
     @property
     def lag_ms(self) -> Millis:
@@ -71,6 +72,10 @@ class LeaderUpdate:
     stopped: bool = False  # It has ended since, and does not start again at once.
     since: Millis | None = None  # When the leadership began, on this machine's clock.
     leaving: bool = False  # It resigns: a Flush will follow when the scheduler has ended.
+    # `mark` is that of the last start that HAD knows of. A HAD of an earlier release sends none.
+    mark: StateMark | None = None
+    is_certain: bool = False  # A majority of the voters says that nobody has started since.
+    planned_end: Term = NO_TERM  # This is our last term whose scheduler was stopped on purpose.
 
 
 @frozen_struct
@@ -85,7 +90,7 @@ class Prepare:
     id: int
     term: Term
     known: Version | None = None  # The newest version that HAD's peers have reported.
-    after: Term = NO_TERM  # The previous leadership, as far as HAD knows.
+    after: Term = NO_TERM  # This is the last term in which a scheduler may have run.
 
 
 @frozen_struct
@@ -311,6 +316,7 @@ class Found:
     provenance_ms: Millis = UNKNOWN_MS  # How long ago it was written.
     rebooted: bool = False  # It was written in another boot.
     in_use: bool = False  # A scheduler holds the lock.
+    planned_end: Term = NO_TERM  # As last noted.
 
 
 Event = (

@@ -1,26 +1,28 @@
-"""The lag of our copy: how much a start on it could lose now.
-
-It errs on the long side, except that it omits an advert's usual time on the way, and shows 0 for up
-to FRESH_MS after an idle leader's check. Its way to the screen: Checked, `on_taken`,
-`reports.announce`, `on_advert`, `lag_ms`, `reports.report`, then HAD's `queries.aged`.
+"""The lag of our copy says how many seconds of writes a start on it could lose now.
 
 The lag runs from `current_as_of` to the end of the last leadership, or to now while somebody leads.
-It rests on what a leader has verified, and on a small stored record (records.py):
+It may be too long, but never too short, with two exceptions: it omits the usual time that an advert
+is on its way, and it shows 0 for up to FRESH_MS after an idle leader's check.
 
-1. The leader confirms: "this version had all of my files 0.3 s ago".
-2. A member that led after that may have started on other files than ours. So the lag counts from
-   the last time at which we had all that this member had.
-3. Any other member can vouch for a version, until we hear of a term that it did not know.
+1. The state mark says which leadership was the last one (terms.py). A copy of another state than
+   the marked one has an unknown lag.
+2. That leader confirms our version: "this version had all of my files 0.3 s ago". After its
+   scheduler has ended, it confirms that the version has everything. Then the lag is 0 for as long
+   as the voters say that nobody has started since.
+3. If the last leader has never confirmed our version, it may have started on other files than ours.
+   The lag then counts from the last time at which we had all that this member had.
 
-Example of 1: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We hold that
+Example of 2: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We hold that
 version, so it is current as of 10.0. If nothing more comes, the lag at 14.0 is 4 s.
 
-Example of 2: cm1 is cut off at 10:00:00 and writes on. cm2 takes over, and confirms our copy until
+Example of 3: cm1 is cut off at 10:00:00 and writes on. cm2 takes over, and confirms our copy until
 10:00:40. Then cm1 leads again, out of our reach. We last had all of cm1's files at 10:00:00.
+
+What other members pass on counts only where no mark is certain (hearsay.py).
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines, provenance, terms
+from hadelect.core.replication import hearsay, lines, provenance, terms
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Found
 from hadelect.core.replication.records import (
     LONG_AGO,
@@ -31,70 +33,83 @@ from hadelect.core.replication.records import (
     shifted,
     with_match,
 )
-from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import Lineage, TermEnd, continues, newer, within
+from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, Source, State
+from hadelect.core.versions import Lineage, TermEnd, continues, is_marked_state, newer, within
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32
 FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0.
-# Hearsay counts only if it gains so much. Otherwise two members would make each other's copy
-# younger with every advert, by its time on the way.
-HEARSAY_GAIN_MS = 500
 
 
 # --- The lag ---
 
 
 def lag_ms(rules: ReplicationRules, state: State) -> Millis:
-    """0 on the member that wrote the newest state, and on a copy of an idle leader's."""
-    if state.writes or not (state.known or state.held):
+    """Return the lag. It is 0 on the member that wrote last, and beside an idle leader."""
+    if state.writes or not (state.terms.last_start or state.held) or shares_newest(rules, state):
         return Millis(0)
+    if is_other_state(state):
+        return UNKNOWN_MS
     if wrote_newest(state) and nobody_led_unheard(rules, state):
-        return Millis(0)
-    if shares_newest(rules, state) or follows_idle_leader(state):
         return Millis(0)
     if state.held is None:
         return UNKNOWN_MS
+    if has_final_version(state) or follows_idle_leader(state):
+        return Millis(0)
     return bounded(terms.ended_at(state) - current_as_of(state))
 
 
 def too_old(rules: ReplicationRules, state: State) -> bool:
-    """More would be lost than REPLICATION_MAX_LAG allows without consent.
+    """Return whether a start could lose more than REPLICATION_MAX_LAG, and so needs consent.
 
-    The last leader needs none, though a silent member may have led since: in mode majority the
-    voters would have said so, and mode none never waits for a silent member.
+    The last leader needs none for its own state, although a silent member may have led since. In
+    mode majority the voters would have said so, and mode none never waits for a silent member.
     """
-    return not wrote_newest(state) and lag_ms(rules, state) > rules.max_lag_ms
+    is_exempt = wrote_newest(state) and not is_other_state(state)
+    return not is_exempt and lag_ms(rules, state) > rules.max_lag_ms
 
 
 def current_as_of(state: State) -> Millis:
-    """Never later than the first write of the last leader's state that the held version lacks."""
+    """Return a time T such that our version has every write that the pool made before T."""
     record = state.lag
     at = record.confirmed.at
     for match in record.matches:
         if match.led > record.confirmed.term:
             at = min(at, match.copied_until)
-    believed = record.vouched.term >= state.terms.highest_foreign
-    return max(at, record.vouched.at) if believed else at
+    left_at = record.left.at if record.left.term >= state.terms.last_start else LONG_AGO
+    return max(at, left_at, hearsay.vouched_at(state))
+
+
+def is_other_state(state: State) -> bool:
+    """Return whether our copy belongs to another state than the one that the voters remember."""
+    held, mark = state.held, state.had.update.mark
+    return held is not None and mark is not None and not is_marked_state(held, mark)
+
+
+def has_final_version(state: State) -> bool:
+    """Return whether we hold all that the last leader left, and nobody can have written since."""
+    left = state.lag.left
+    is_last = state.had.update.is_certain and left.term == state.terms.last_start
+    return left.is_final and is_last and not newer(state.known, state.version)
 
 
 def wrote_newest(state: State) -> bool:
-    """Whether we wrote last. Any later leader may have taken versions that we do not know."""
-    if not provenance.complete_term(state) or newer(state.known, state.version):
-        return False
-    return not terms.others_led_since(state)
+    """Return whether the last scheduler ran here, and all of its writes are still here."""
+    is_last = provenance.complete_term(state) == state.terms.last_start != NO_TERM
+    return is_last and not newer(state.known, state.version)
 
 
 def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
-    """Whether this run has seen the last leadership end, or every peer says what it knows."""
-    return state.leadership.end_seen or not lines.unreachable(rules, state)
+    """Return whether the voters, our own eyes or all peers rule out a later leadership."""
+    is_known = state.had.update.is_certain or state.leadership.end_seen
+    return is_known or not lines.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
     """Whether the last leader wrote to our own live files."""
     if not state.shares_with:
         return False
-    leader = rules.leader_of(lines.last_term(state))
+    leader = rules.leader_of(state.terms.last_start)
     return leader == rules.me or leader in state.shares_with
 
 
@@ -173,6 +188,16 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
     )
 
 
+def on_permitted(rules: ReplicationRules, state: Draft) -> None:
+    """Note that the files on which we may start now have nothing that the held version lacks.
+
+    If we crash before we hear of the start, the next run can bound the loss by this time.
+    """
+    if state.clean and not state.writes:
+        mine = replace(state.lag.match(rules.me), copied_until=state.now)
+        state.lag = with_match(state.lag, mine)
+
+
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
     """The held version has all that was written to our live files before `until`.
 
@@ -210,8 +235,7 @@ def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
     """Its ages are corrected for its delay: we may have been frozen, or the link slow."""
     late_ms = extra_delay(peer, advert, state.now)
-    terms.on_mentioned(rules, state, max(advert.leads, advert.highest_foreign))
-    terms.adopt_end_of_leadership(rules, state, advert, late_ms)
+    hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
     if advert.line is None:
         return
     claim = claim_of(state, peer, advert, advert.line, Millis(state.now - late_ms))
@@ -223,27 +247,17 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
 
 
 def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: Millis) -> Claim:
+    """Return what the advert proves about `line`, and on whose word."""
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
-        return Claim(peer.name, line, current_at, current_at, advert.leads, leads=True)
-    if advert.wrote and not led_after(state, advert):  # The last leader has all that it wrote.
-        return Claim(peer.name, line, sent_at, sent_at, advert.wrote, leads=False)
+        source = Source.FINAL if advert.is_final else Source.LEADER
+        return Claim(peer.name, line, current_at, current_at, advert.leads, source)
+    if advert.wrote and advert.wrote >= state.terms.last_start:
+        source = Source.FINAL if advert.is_final else Source.LAST_LEADER
+        return Claim(peer.name, line, sent_at, sent_at, advert.wrote, source)
     complete_at = sent_at if advert.sure else LONG_AGO
     knows = max(advert.highest_foreign, line.version.term)
-    return Claim(peer.name, line, complete_at, current_at, knows, leads=False)
-
-
-def led_after(state: State, advert: Advert) -> bool:
-    """Whether a member led after that peer. Terms in which we started nothing do not count."""
-    ours, update = state.terms, state.had.update
-    unstarted = (update.term if update.leads and not update.started else 0, ours.without_start)
-    led = (
-        ours.highest_foreign,
-        ours.own_term_reported_by_peer,
-        ours.highest_own,
-        advert.highest_foreign,
-    )
-    return any(term > advert.wrote and term not in unstarted for term in led)
+    return Claim(peer.name, line, complete_at, current_at, knows, Source.HEARSAY)
 
 
 def is_held(state: State, line: Lineage) -> bool:
@@ -260,19 +274,18 @@ def apply(state: Draft, claim: Claim) -> None:
     state.lag = record = with_match(record, match)
     if state.writes:
         return
-    new = Confirmation(claim.current_at, claim.knows)
-    if claim.leads:
-        if (new.term, new.at) > (record.confirmed.term, record.confirmed.at):
-            state.lag = replace(record, confirmed=new)
-    elif is_good_hearsay(state, new):
-        state.lag = replace(record, vouched=new)
+    new = Confirmation(claim.current_at, claim.knows, claim.source is Source.FINAL)
+    if claim.source is Source.HEARSAY:
+        hearsay.on_vouched(state, new, current_as_of(state))
+    elif claim.source is Source.LEADER:
+        state.lag = replace(record, confirmed=later(record.confirmed, new))
+    else:
+        state.lag = replace(record, left=later(record.left, new))
 
 
-def is_good_hearsay(state: State, new: Confirmation) -> bool:
-    if new.term < max(state.terms.highest_foreign, state.lag.confirmed.term):
-        return False
-    at = current_as_of(state)
-    return new.at > at + HEARSAY_GAIN_MS or new.at >= terms.ended_at(state) > at
+def later(old: Confirmation, new: Confirmation) -> Confirmation:
+    """Return the one of the later term. Within a term, a final one is the last word."""
+    return max(old, new, key=lambda one: (one.term, one.is_final, one.at))
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:

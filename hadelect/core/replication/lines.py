@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import ENDS_KEPT, Lineage, Version, conflicting, newer
-from hadelect.core.vocabulary import NO_TERM, Name, Term
+from hadelect.core.versions import ENDS_KEPT, Lineage, Origin, Version, conflicting, newer
+from hadelect.core.vocabulary import Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
@@ -67,16 +67,6 @@ def has_heard_all(rules: ReplicationRules, state: State) -> bool:
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
-def last_term(state: State) -> Term:
-    """The highest term of which we know that it had a leader or a version; `known` covers ours."""
-    terms = state.terms
-    return max(
-        terms.highest_foreign,
-        terms.own_term_reported_by_peer,
-        state.known.term if state.known else NO_TERM,
-    )
-
-
 def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
     """The line that the next version of this term continues; almost always the held one.
 
@@ -100,12 +90,20 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Linea
     if held.version.term == term:
         return replace(held, version=line.version)
     # The live files continue `held`; only the number comes from the peers' line.
-    return Lineage(line.version, (*held.ends, held.end)[-ENDS_KEPT:], held.store, held.last_break)
+    return replace(held, version=line.version, ends=(*held.ends, held.end)[-ENDS_KEPT:])
 
 
 def may_write(state: State, term: Term) -> bool:
     """Whether versions of this term may follow the held one: terms never decrease."""
     return state.held is None or state.held.version.term <= term
+
+
+def origin_to_continue(state: State) -> Origin | None:
+    """Return the origin of our next version: that of the held one, or that of our own mark."""
+    mark = state.had.update.mark
+    if state.held is not None and state.held.origin is not None:
+        return state.held.origin
+    return Origin(mark.state_id) if state.writes and mark and mark.state_id else None
 
 
 def learn_version(state: Draft, version: Version | None) -> None:

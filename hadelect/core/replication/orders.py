@@ -1,7 +1,7 @@
 """What operators ask for: consent to a loss, and other content as the newest version."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, prepare
+from hadelect.core.replication import lag, verdict
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
@@ -13,7 +13,7 @@ STOP = "stop the HADs of all members (leave the replication daemons), then repea
 def on_accept(state: Draft, asked: Accept) -> None:
     if state.role is Role.WRITING and not asked.unsaved:
         words = "consent applies only to a start, but a scheduler runs here"
-        state.do(Answer(asked.id, ok=False, text=words + prepare.how_to_go_on(state)))
+        state.do(Answer(asked.id, ok=False, text=words + verdict.how_to_go_on(state)))
         return
     old = state.consent
     state.consent = Consent(

@@ -26,9 +26,10 @@ from hadelect.core.replication import (
     reports,
     results,
     terms,
+    verdict,
     work,
 )
-from hadelect.core.replication.effects import Matter
+from hadelect.core.replication.effects import ErrandDone, Matter
 from hadelect.core.replication.events import (
     Accept,
     Advert,
@@ -73,7 +74,7 @@ from hadelect.core.replication.state import (
     Terms,
 )
 from hadelect.core.versions import conflicting, newer, newest
-from hadelect.core.vocabulary import NO_TERM, Millis
+from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # --- One step ---
 
@@ -82,16 +83,18 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
     """The first state of a run, from what the previous run has stored."""
     held, received, record = found.held, found.received, provenance.at_boot(rules, found)
     look_due = Millis(now + rules.interval_ms)
+    known = newest([one.version if one else None for one in (held, received)] + [found.known])
+    last_start = max(found.highest_foreign, record.term, known.term if known else NO_TERM)
     state = Draft(
         now=now,
         began=now,
         peers=tuple([Peer(name) for name in rules.peers]),
         held=held,
         received=received,
-        known=newest([one.version if one else None for one in (held, received)] + [found.known]),
+        known=known,
         provenance=record,
         lag=lag.at_boot(rules, found, now),
-        terms=Terms(highest_foreign=found.highest_foreign),
+        terms=Terms(last_start, planned_end=found.planned_end),
         live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
         leadership=Leadership(lost_at=now),
@@ -107,7 +110,15 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
         # We were frozen, and HAD's words of that time are still queued.
         draft.had = replace(state.had, away_until=Millis(state.had.away_until + now - state.now))
     handle_event(rules, draft, event)
+    if how_it_ended(draft) != how_it_ended(state):  # The machine may be shutting down.
+        reports.note_at_once(rules, draft)
     return go_on(rules, draft)
+
+
+def how_it_ended(state: State) -> tuple[Term, Term]:
+    """Return the last term of which we hold the final version, and our last planned end."""
+    left = state.lag.left
+    return left.term if left.is_final else NO_TERM, state.terms.planned_end
 
 
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:
@@ -119,6 +130,8 @@ def go_on(rules: ReplicationRules, state: Draft) -> Decision:
     reports.persist(state)
     work.begin_next(rules, state)
     reports.send_reports(rules, state)
+    # HAD acts on an answer at once, so it must have the report of this step before.
+    state.effects = tuple(sorted(state.effects, key=lambda effect: type(effect) is ErrandDone))
     return state.decision()
 
 
@@ -178,12 +191,11 @@ def on_word_of_had(
     had = state.had
     match event:
         case LeaderUpdate():
-            # HAD reports every change in order, so it would have reported a start before the end.
-            if state.leads and not state.writes and not event.leads:
-                state.terms = replace(state.terms, without_start=had.update.term)
             on_leader_update(rules, state, event)
         case HadGone():
             named = had.named if state.leads else NO_TERM
+            if state.leads:  # It may start the scheduler without our hearing of it.
+                state.terms = replace(state.terms, unstarted=NO_TERM)
             state.had = replace(had, preparing=None, flushing=None, named=named)
             on_leader_update(rules, state, LeaderUpdate(None))
             until = Millis(state.now + rules.young_ms)
@@ -213,10 +225,8 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         flushed=before.flushed and same,
         refused=before.refused if same else "",
     )
-    if update.leads and update.term > state.terms.highest_own:
-        state.terms = replace(state.terms, highest_own=update.term)
+    terms.on_leader_update(rules, state, before.update)
     terms.update_leadership(state)
-    terms.on_led(rules, state, update.term)
     if state.writes and not (wrote and same):
         on_leadership_began(rules, state)
     elif state.writes and before.update.stopped and not update.stopped and not state.had.flushed:
@@ -250,7 +260,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     reports.note_at_once(rules, state)  # After a power cut, it tells how old the version is.
     words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
     if not lines.may_write(state, term):
-        words = reports.later_state_problem(state)
+        words = verdict.later_state_problem(state)
     state.tell(Matter.ROLE, words, state.version)
     if lost:  # HAD decided before it could hear of that one.
         words = f"started on {state.version}: {state.known} was heard of too late, and is given up"
@@ -342,6 +352,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     peer, advert = state.peer(event.sender), event.advert
     if peer is None or not peer.up:
         return
+    advert = with_our_origin(state, advert)
     is_news = peer.advert is None or peer.advert.line != advert.line
     peer = replace(
         peer,
@@ -354,11 +365,18 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     )
     state.update_peer(peer)
     terms.update_leadership(state)
-    terms.on_version_mentioned(rules, state, advert.line.version if advert.line else None)
-    terms.on_version_mentioned(rules, state, advert.known)
+    terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     if is_news:
         warn_of_conflict(state, peer, advert)
+
+
+def with_our_origin(state: State, advert: Advert) -> Advert:
+    """Make a peer's line equal to ours if only an earlier release has dropped the origin of one."""
+    held, line = state.held, advert.line
+    if held is None or line is None or line.origin == held.origin or line.version != held.version:
+        return advert
+    return replace(advert, line=replace(line, origin=held.origin))
 
 
 def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:

@@ -1,4 +1,15 @@
-"""What HAD asks of the state: Prepare before a scheduler starts, Flush after the last one."""
+"""HAD's Prepare: a leader gets the permit to start on the newest state in reach, or a refusal.
+
+If our copy is ready and nothing newer is known, the permit is given at once. Otherwise:
+
+1. Ask all peers in reach for their version. Wait briefly for a peer that is still comparing its
+   files.
+2. Make a version of our own files, if they are the state.
+3. Fetch and install the newest line, unless we have it. A restart within the same leadership always
+   uses the live files, unless they are gone.
+4. Repair files that are not the state from the held version. An operator must consent if that
+   fails, or if no bound of the loss below REPLICATION_MAX_LAG is known.
+"""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines, provenance, terms, work
@@ -7,32 +18,28 @@ from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import (
     Draft,
-    Peer,
     Preparing,
     ReplicationRules,
-    Role,
     State,
 )
+from hadelect.core.replication.verdict import (
+    ACCEPT,
+    has_not_answered,
+    how_to_go_on,
+    may_start_without_copy,
+    must_repair,
+    verdict,
+)
 from hadelect.core.versions import BreakCause, newer, newest
-from hadelect.core.vocabulary import NO_TERM, Millis, Name
-
-# --- Prepare: a new leader waits for the newest reachable state, or does not start ---
-#
-# 1. Ask all reachable peers for their version. Wait briefly for a peer that is still comparing its
-#    files.
-# 2. Make a version of our own files, if they are the state.
-# 3. Fetch and install the newest line, unless we have it. A restart within the same leadership
-#    always uses the live files, unless they are gone.
-# 4. Repair files that are not the state from the held version. An operator must consent if that
-#    fails, or if a newer version is unreachable and too much would be lost.
-
-ACCEPT = "`hadelect state accept"
-ADOPT = "`hadelect state adopt --reason WHY`"
+from hadelect.core.vocabulary import Millis
 
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     terms.on_version_mentioned(rules, state, asked.known)
-    terms.on_led(rules, state, asked.after)
+    terms.on_started(rules, state, asked.after)
+    if not state.writes and verdict(rules, state)[0] and not newer(state.known, state.version):
+        finish_prepare(rules, state, asked.id, "")
+        return
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
     if state.writes:  # Its scheduler ended, or found nothing to start on.
@@ -53,7 +60,7 @@ def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
     elif preparing.broken:
         refuse_prepare(state, preparing, f"{preparing.broken}{how_to_go_on(state)}")
     elif lag.shares_newest(rules, state):
-        finish_prepare(rules, state, preparing, "")
+        finish_prepare(rules, state, preparing.id, "")
     elif not state.live.looked:
         work.begin(state, work.look(state))
     elif not preparing.snapped and must_take_own_files(rules, state):
@@ -68,12 +75,6 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
     if state.writes:
         return provenance.has_unsaved_writes(state)
     return work.should_take_own_files(rules, state)
-
-
-def must_repair(state: State) -> bool:
-    """Whether the live files are not the state, though a version is held."""
-    changed = state.live.dirty and not provenance.are_ours(state)
-    return state.held is not None and bool(changed or state.live.missing)
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
@@ -106,20 +107,12 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
         return False
     line, _ = lines.best(rules, state, preparing.without)
     here = newest([line.version if line else None, lines.received_version(state)])
-    lacks = here is None or newer(state.known, here) or here.term < state.terms.highest_foreign
+    lacks = here is None or newer(state.known, here) or here.term < terms.foreign_term(state)
     young = state.now < state.began + rules.young_ms
     return any(
         has_not_answered(rules, state, peer, preparing.ask) if peer.up else lacks or young
         for peer in state.peers
     )
-
-
-def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
-    """Whether a live peer has not answered yet, or is not yet sure of its own files."""
-    if state.now - peer.heard_at >= rules.silent_ms:
-        return False
-    advert = peer.advert
-    return advert is None or advert.echoes < ask or not advert.sure
 
 
 def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
@@ -134,7 +127,7 @@ def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -
     if lost and refused and not state.consent.loss:
         refuse_prepare(state, preparing, f"{lost}; {how_to_get_it(rules, state)}")
     else:
-        finish_prepare(rules, state, preparing, lost)
+        finish_prepare(rules, state, preparing.id, lost)
 
 
 def may_start_unrepaired(state: State) -> bool:
@@ -168,31 +161,23 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
             return f"state {state.known} could not be had from {tried}: {preparing.because}"
         wrote = lines.leader_of(rules, state.known.term)
         return f"state {state.known}, which {wrote} wrote, is out of reach, {ours}"
+    last = lines.leader_of(rules, state.terms.last_start)
+    if state.held is None:
+        may_start = may_start_without_copy(rules, state)
+        return "" if may_start else f"{last} has run a scheduler on the pool's state, and {ours}"
+    if lag.is_other_state(state):
+        return f"{last} ran its scheduler on another state than {state.version}, which is here"
     if terms.others_led_since(state):
-        last = lines.leader_of(rules, state.terms.highest_foreign)
         return f"{last} led since, and what it wrote is not here"
     if lag.too_old(rules, state):
         return f"nobody has confirmed for long that {state.version} is the newest state"
-    if state.held is None and (last := leader_with_unsaved_writes(rules, state)):
-        return f"what {last} wrote when it led last is in no version yet, {ours}"
     return ""
-
-
-def leader_with_unsaved_writes(rules: ReplicationRules, state: State) -> str:
-    """The last leader, if it is reachable and its last writes are in no version yet."""
-    term = state.terms.highest_foreign
-    last = state.peer(Name(lines.leader_of(rules, term)))
-    if not term or last is None or last.advert is None:
-        return ""
-    is_there = state.now - last.heard_at < rules.silent_ms
-    return last.name if is_there and not last.advert.sure else ""
 
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     """The remedy: bring back the last leader if it is away, else any absent member."""
     away = [peer.name for peer in state.peers if not peer.up]
-    known = state.known.term if state.known else NO_TERM
-    last = lines.leader_of(rules, max(known, state.terms.highest_foreign))
+    last = lines.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
     back = f"bring {who} back, or " if who else ""
     limit, alone = rules.max_lag_ms / 1000, rules.young_ms / 1000
@@ -203,17 +188,6 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     )
 
 
-def how_to_go_on(state: State) -> str:
-    """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
-    if state.live.missing and state.role is Role.WRITING:
-        return f"; `hadelect restart` brings {state.version} back"
-    if state.live.missing:
-        return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
-    if state.torn and must_repair(state):
-        return f"; start a member that has {state.version}, or take the files here: {ADOPT}"
-    return ""
-
-
 def loss_in_words(rules: ReplicationRules, state: State) -> str:
     length = lag.lag_ms(rules, state) if state.held else UNKNOWN_MS
     if length >= UNKNOWN_MS:
@@ -221,7 +195,7 @@ def loss_in_words(rules: ReplicationRules, state: State) -> str:
     return f"at most the changes of {length / 1000:.1f} s"
 
 
-def finish_prepare(rules: ReplicationRules, state: Draft, preparing: Preparing, lost: str) -> None:
+def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: str) -> None:
     because = ""
     if lost:
         why = f"accepted: {state.consent.loss}" if state.consent.loss else "within the limit"
@@ -233,9 +207,10 @@ def finish_prepare(rules: ReplicationRules, state: Draft, preparing: Preparing, 
         state.consent = replace(state.consent, loss="", empty="")
     given_up = state.known if lost else None
     state.had = replace(state.had, preparing=None, refused="", given_up=given_up)
+    lag.on_permitted(rules, state)
     state.live = replace(state.live, checked_at=state.now)
     state.tell(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
-    state.do(ErrandDone(preparing.id, ok=True, because=because))
+    state.do(ErrandDone(request, ok=True, because=because))
 
 
 def start_unrepaired(state: Draft) -> str:

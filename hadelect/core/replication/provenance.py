@@ -47,7 +47,7 @@ def complete_term(state: State) -> Term:
     """The term that we wrote last, if all of its writes are still on this machine."""
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
-    return NO_TERM if out_of_reach or record.term == state.terms.highest_foreign else record.term
+    return NO_TERM if out_of_reach else record.term
 
 
 # --- A new run ---
@@ -110,14 +110,8 @@ def on_started(state: Draft) -> None:
 
 
 def have_vanished(state: State) -> bool:
-    """Whether the files were seen missing, and were not repaired since.
-
-    Example: they are deleted under the scheduler, and the daemon restarts. It sees them missing
-    before HAD says that the scheduler still runs, and gives up the writes of this very term.
-    """
-    phase = state.provenance.phase
-    gave_up = phase is Phase.COPY and state.terms.highest_foreign == state.had.update.term
-    return bool(state.live.missing) or phase is Phase.REPLACED or (gave_up and not state.clean)
+    """Return whether the files were seen missing, and were not repaired since."""
+    return bool(state.live.missing) or state.provenance.phase is Phase.REPLACED
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:
@@ -177,7 +171,9 @@ def on_missing(state: Draft) -> None:
         if record.gap not in {BreakCause.EMPTY_START, BreakCause.OTHER_DIRECTORY}:
             state.provenance = replace(record, gap=BreakCause.VANISHED)
     elif record.phase is Phase.RUNNING:
-        lose_own_writes(state)
+        # Our last writes are lost, so that leadership counts like another member's. The gap is for
+        # a scheduler that still runs: a new daemon may see its files missing before HAD connects.
+        state.provenance = Provenance(gap=BreakCause.VANISHED)
     else:
         state.provenance = Provenance(record.term, Phase.REPLACED)
 
@@ -210,16 +206,7 @@ def on_installed(state: Draft, line: Lineage) -> None:
     if state.writes:  # A repair, or the scheduler has started since.
         phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED
         state.provenance = Provenance(state.had.update.term, phase)
-    elif line != state.held or record.phase is Phase.COPY:
+    elif line != state.held or record.phase is Phase.COPY or record.phase is Phase.RUNNING:
         state.provenance = Provenance()
-    elif record.phase is Phase.RUNNING:
-        lose_own_writes(state)
     else:
         state.provenance = Provenance(record.term, Phase.ENDED)
-
-
-def lose_own_writes(state: Draft) -> None:
-    """Our last leadership counts like another member's: we may lack the end of it."""
-    highest = max(state.terms.highest_foreign, state.provenance.term)
-    state.terms = replace(state.terms, highest_foreign=highest)
-    state.provenance = Provenance()

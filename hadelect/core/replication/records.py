@@ -48,6 +48,7 @@ class Confirmation:
 
     at: Millis = LONG_AGO
     term: Term = NO_TERM
+    is_final: bool = False  # The scheduler of that term was gone by then, and writes no more.
 
 
 @frozen_struct
@@ -63,9 +64,12 @@ class Match:
 
 @frozen_struct
 class LagRecord:
-    confirmed: Confirmation = Confirmation()  # By the leader of that term, while it led.
-    vouched: Confirmation = Confirmation()  # By a member that did not lead then.
+    """What proves how much of the pool's state the held version has."""
+
+    confirmed: Confirmation = Confirmation()  # The leader of that term said this while it led.
+    vouched: Confirmation = Confirmation()  # Another member passed this on (hearsay.py).
     matches: tuple[Match, ...] = ()
+    left: Confirmation = Confirmation()  # The leader said this after its scheduler had ended.
 
     def match(self, name: Name) -> Match:
         for match in self.matches:
@@ -89,9 +93,7 @@ def shifted(record: LagRecord, by_ms: int) -> LagRecord:
         replace(it, copied_until=moved(it.copied_until), current_until=moved(it.current_until))
         for it in record.matches
     ]
-    confirmed, vouched = record.confirmed, record.vouched
-    return LagRecord(
-        Confirmation(moved(confirmed.at), confirmed.term),
-        Confirmation(moved(vouched.at), vouched.term),
-        tuple(matches),
-    )
+    confirmed, vouched, left = [
+        replace(it, at=moved(it.at)) for it in (record.confirmed, record.vouched, record.left)
+    ]
+    return LagRecord(confirmed, vouched, tuple(matches), left)

@@ -7,16 +7,20 @@
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication import lag, lines, provenance, terms
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
-from hadelect.core.replication.events import UNKNOWN_MS, Advert
-from hadelect.core.replication.prepare import ACCEPT, has_not_answered, how_to_go_on
+from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
-from hadelect.core.replication.state import Draft, Peer, ReplicationRules, Role, State
+from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.verdict import is_written_by_stranger, verdict
 from hadelect.core.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 LATE_CHECK_MS = 100  # A leader's advert follows each Checked. Without one, it waits so much longer.
+STRANGER_WRITES = (
+    "somebody keeps writing to STATE_FILE here, although no scheduler of ours runs on it: end that"
+    " program. This copy is brought up to date later, or when this member takes over"
+)
 
 
 def send_reports(rules: ReplicationRules, state: Draft) -> None:
@@ -51,14 +55,16 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
     # Until it is replaced, a crash image has writes that the held version lacks.
     complete = sure and not state.orphaned and state.provenance.phase is not Phase.CRASHED
+    is_over = complete and state.had.update.mark and state.provenance.phase is not Phase.RUNNING
     return Advert(
         line=state.held,
         known=state.known,
         leads=state.had.update.term if state.writes else NO_TERM,
         sure=sure,
-        highest_foreign=state.terms.highest_foreign,
+        highest_foreign=terms.foreign_term(state),
         wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
+        is_final=state.had.flushed if state.writes else bool(is_over),
     )
 
 
@@ -67,6 +73,9 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
 
 def report(rules: ReplicationRules, state: Draft) -> None:
     ready, problem = verdict(rules, state)
+    warned = state.warned
+    if is_written_by_stranger(rules, state):
+        warned += (Warned("stranger", (STRANGER_WRITES,), hinders=True),)
     replica = Replica(
         state.version,
         state.known,
@@ -75,10 +84,11 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         problem,
         led=state.had.update.term,
         unreachable=lines.unreachable(rules, state),
-        warnings=tuple([text for one in state.warned for text in one.texts]),
+        warnings=tuple([text for one in warned for text in one.texts]),
         fetched_percent=state.job.percent,
         forgotten_term=forgotten_term(rules, state),
-        hindrance=next((one.texts[0] for one in state.warned if one.hinders and one.texts), ""),
+        hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
+        state_id=state.held.origin.state_id if state.held and state.held.origin else "",
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):
@@ -91,7 +101,7 @@ def forgotten_term(rules: ReplicationRules, state: State) -> Term:
     """Example: we know that term 257 was led. All HADs lose their records, and elect term 1. No
     confirmation of that leader covers what 257 wrote, so our lag would grow for ever.
     """
-    term, update = state.terms.highest_foreign, state.had.update
+    term, update = terms.foreign_term(state), state.had.update
     is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
     return term if is_forgotten else NO_TERM
 
@@ -110,91 +120,6 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
     return new != old and (is_time or state.now == state.leadership.lost_at)
 
 
-def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Whether a scheduler could start here now, and the problem to show, if any."""
-    ready, problem = judge_start(rules, state)
-    if not state.writes and (state.consent.loss or state.consent.empty):
-        return ready, ""  # An operator knows the problem and wants a start.
-    return ready, problem
-
-
-def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    hopeless = state.job.failures >= work.TRIES
-    if state.shares_with and not state.writes:
-        return False, ""  # Prepare finds out whether the last leader was one of them.
-    if state.live.missing and not (hopeless and state.job.lacks_room):
-        # The remedy is named only when nothing is left to try.
-        hint = how_to_go_on(state) if hopeless or state.role is Role.WRITING else ""
-        return False, f"the state is missing: {state.live.missing}{hint}"
-    if hopeless:
-        trouble = f"{state.job.trouble}{how_to_go_on(state)}"
-        return (
-            state.role is Role.WRITING,
-            f"its copy of the state cannot be kept up to date: {trouble}",
-        )
-    if state.writes:
-        ready = state.role is Role.WRITING or state.clean
-        return ready, "" if lines.may_write(state, state.had.update.term) else later_state_problem(
-            state
-        )
-    return verdict_on_copy(rules, state)
-
-
-def later_state_problem(state: State) -> str:
-    term = state.had.update.term
-    return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
-
-
-def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    if not state.live.looked or provenance.has_unsaved_writes(state) or state.restoring:
-        return False, ""
-    if work.saves_too_often(rules, state) and state.live.dirty:
-        return False, "somebody writes to STATE_FILE here though no scheduler of ours runs: end it"
-    line, holder = lines.best(rules, state)
-    if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
-        lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return False, "" if lost else unfetched(state)  # Some member has to lead.
-    lacks = newer(state.known, line.version if line else None)
-    if state.held is None:  # A silent peer may have a state that we never had, or have lost.
-        return not lacks and all_sure(rules, state), ""
-    if lag.too_old(rules, state):
-        return False, stale(state, lacks=lacks) + way_out(state)
-    heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
-    return heard and not state.live.dirty and not terms.others_led_since(state), ""
-
-
-def is_needed(state: State, peer: Peer) -> bool:
-    """Whether the peer has a newer version, or the one that is damaged here."""
-    line = peer.advert.line if peer.advert else None
-    mends = state.torn and line == state.held
-    return line is not None and (mends or newer(line.version, state.version))
-
-
-def unfetched(state: State) -> str:
-    holders = [peer for peer in state.peers if is_needed(state, peer)]
-    if any(peer.failures < work.TRIES for peer in holders):
-        return ""
-    names = ", ".join(peer.name for peer in holders)
-    return f"the newest state cannot be had from {names}: {holders[0].because}"
-
-
-def stale(state: State, *, lacks: bool) -> str:
-    if lacks:
-        return f"state {state.known} is out of reach, and {state.version} here is too old"
-    return f"{state.version} here is too old: nobody confirms for long that it is the newest"
-
-
-def way_out(state: State) -> str:
-    """The remedy, if there is no leader that could update our copy."""
-    if state.leadership.exists:
-        return ""
-    return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
-
-
-def all_sure(rules: ReplicationRules, state: State) -> bool:
-    return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
-
-
 # --- To our next run ---
 
 
@@ -210,7 +135,7 @@ def note_at_once(rules: ReplicationRules, state: Draft) -> None:
 
 
 def note(rules: ReplicationRules, state: Draft) -> None:
-    sent, age, foreign = state.sent, lag.age_ms(state), state.terms.highest_foreign
+    sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None
     facts = (lacking, foreign, age < UNKNOWN_MS)
     led = foreign != sent.note[1]  # Rare; the next run must not think that we led last.
@@ -218,4 +143,5 @@ def note(rules: ReplicationRules, state: Draft) -> None:
     if news or state.now >= sent.note_due + rules.note_ms:
         state.sent = replace(sent, note=facts, note_due=Millis(state.now + rules.slow_beat_ms))
         record, held = shifted(state.lag, -state.now), state.held
-        state.do(Note(state.known, age, foreign, record, held.end if held else None))
+        lag_of = held.end if held else None
+        state.do(Note(state.known, age, foreign, record, lag_of, state.terms.planned_end))

@@ -25,9 +25,9 @@ from hadelect.core.replication.events import (
     Snapped,
     TermOpened,
 )
-from hadelect.core.replication.prepare import ACCEPT
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
+from hadelect.core.replication.verdict import ACCEPT
 from hadelect.core.replication.work import MOST_SAVES, backoff
 from hadelect.core.versions import BreakCause, Lineage, continues, newer
 from hadelect.core.vocabulary import Millis
@@ -68,6 +68,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
             hold(state, event.line)
             on_switched(state, event.saved)
             orders.on_restored(rules, state, event)
+            terms.on_started(rules, state, event.line.version.term)
         case Failed():
             on_failed(rules, state, work, event)
         case _:
@@ -172,10 +173,7 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     if not newer(state.known, line.version):  # Nothing is missing: nothing to consent to.
         state.consent = replace(state.consent, loss="", empty="")
     provenance.on_installed(state, line)
-    if rules.wrote(line.version) and line != state.held:  # We had lost our store, and later writes.
-        highest = max(state.terms.highest_foreign, line.version.term)
-        state.terms = replace(state.terms, highest_foreign=highest)
-    terms.note_leader(rules, state, line.version.term)
+    terms.on_started(rules, state, line.version.term)
     state.received = None
     hold(state, line)
     on_switched(state, event.saved)

@@ -182,16 +182,15 @@ class Consent:
 
 @frozen_struct
 class Terms:
-    """Which leaderships there have been."""
+    """The leaderships in which a scheduler ran, as far as this daemon knows (terms.py)."""
 
-    # The highest that another member leads or has led, or that we led and whose writes we lost.
-    highest_foreign: Term = NO_TERM
-    highest_own: Term = NO_TERM  # The highest that we were told to lead in this run.
-    without_start: Term = NO_TERM  # Our last one that HAD ended without starting a scheduler.
-    own_term_reported_by_peer: Term = (
-        NO_TERM  # One of ours that peers know of, and HAD has not named …
-    )
-    reported_at: Millis = LONG_AGO  # … since this instant.
+    # `last_start` is the highest term in which a scheduler may have written. It never falls.
+    last_start: Term = NO_TERM
+    # `unstarted` is our own last term in which HAD has started nothing. Its mark may be stored
+    # already, but we know better, because HAD has been connected all the time.
+    unstarted: Term = NO_TERM
+    # `planned_end` is our own last term whose scheduler was stopped on purpose.
+    planned_end: Term = NO_TERM
 
 
 @frozen_struct
@@ -204,6 +203,15 @@ class Leadership:
     own_end: Millis = LONG_AGO  # When our last scheduler was gone, if this run saw that.
 
 
+class Source(Enum):
+    """Who has said how current a version is."""
+
+    LEADER = "leader"  # The leader said it while its scheduler could write.
+    LAST_LEADER = "last leader"  # The leader said it after its leadership.
+    FINAL = "final"  # The leader said it after it had seen its scheduler end for good.
+    HEARSAY = "hearsay"  # Another member passed it on.
+
+
 @frozen_struct
 class Claim:
     """What a peer's advert proves once we hold `line`. Times are on our clock."""
@@ -213,7 +221,7 @@ class Claim:
     complete_at: Millis  # `line` had all that the peer had then.
     current_at: Millis  # `line` had all of the pool's state then, …
     knows: Term  # … if nobody led after this term.
-    leads: bool  # The peer led that term when it said so.
+    source: Source
 
 
 @frozen_struct
@@ -225,7 +233,8 @@ class Sent:
     asks: int = 0  # Counts our questions to the peers.
     report: Replica | None = None
     report_due: Millis = LONG_AGO
-    # The last note: the version that we lack, the highest foreign term, whether the age is known.
+    # `note` has what the last note said: the version that we lack, the last term whose writes we
+    # may lack, and whether the age of our copy is known.
     note: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
     note_due: Millis = LONG_AGO
     provenance: Provenance | None = None

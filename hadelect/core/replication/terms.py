@@ -1,67 +1,75 @@
-"""Who has led, and whether somebody leads now: from our own HAD and from the peers' adverts."""
+"""Tracks in which terms a scheduler was started, and whether a leader may be writing now.
+
+Our own HAD knows the starts from the voters' state mark (core/marks.py). Adverts and versions are
+evidence, too: they matter where the members have lost their records.
+"""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lines
-from hadelect.core.replication.events import UNKNOWN_MS, Advert
+from hadelect.core.replication.events import UNKNOWN_MS, Advert, LeaderUpdate
 from hadelect.core.replication.records import FORMER_MEMBER, with_match
-from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.state import Draft, ReplicationRules, State, Terms
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
-# --- Who has led ---
+# --- In which terms a scheduler was started ---
 
 
-def on_led(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    """Record a leadership of another member, or one of ours of which nothing is left here."""
-    held = state.version.term if state.version else NO_TERM
-    ours = rules.leads(term) and term <= max(state.terms.highest_own, held)
-    if ours or term == state.provenance.term:
+def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
+    """Record that a scheduler may have run in that term."""
+    if term in {NO_TERM, state.terms.unstarted}:
         return
-    note_leader(rules, state, term)
-    if term > state.terms.highest_foreign:
-        state.terms = replace(state.terms, highest_foreign=term)
-        if not state.leadership.exists:  # We missed its start, so we have not seen its end either.
-            state.leadership = replace(state.leadership, end_seen=False)
-
-
-def note_leader(rules: ReplicationRules, state: Draft, term: Term) -> None:
     leader = rules.leader_of(term) or FORMER_MEMBER
     if term > state.lag.match(leader).led:
         state.lag = with_match(state.lag, replace(state.lag.match(leader), led=term))
+    if term > state.terms.last_start:
+        state.terms = replace(state.terms, last_start=term)
+        if term > state.had.named and term != state.provenance.term:  # We have not seen its end.
+            state.leadership = replace(state.leadership, end_seen=False)
 
 
-def on_mentioned(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    """A peer knows that somebody leads that term, or did.
+def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate) -> None:
+    """Take over what HAD says about starts. `before` is its previous update."""
+    update, terms = state.had.update, state.terms
+    unstarted = terms.unstarted
+    if update.leads:
+        unstarted = NO_TERM if update.started else update.term
+    state.terms = Terms(terms.last_start, unstarted, max(terms.planned_end, update.planned_end))
+    if update.started or update.mark is None:
+        on_started(rules, state, update.term)
+    if update.mark is not None and update.mark != before.mark:
+        on_started(rules, state, update.mark.term)
 
-    If it is ours, our own HAD may be about to say so.
+
+def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
+    """Learn of the starts that a peer knows of.
+
+    A peer may take an election for a start. So it is not believed about our own terms, unless it
+    names a version.
     """
-    terms = state.terms
-    if not rules.leads(term):
-        on_led(rules, state, term)
-    elif term > terms.own_term_reported_by_peer:
-        state.terms = replace(terms, own_term_reported_by_peer=term, reported_at=state.now)
-    elif state.now >= terms.reported_at + rules.silent_ms:
-        on_led(rules, state, terms.own_term_reported_by_peer)
+    on_version_mentioned(rules, state, advert.line.version if advert.line else None)
+    on_version_mentioned(rules, state, advert.known)
+    on_started(rules, state, max(advert.leads, advert.wrote))
+    if not rules.leads(advert.highest_foreign):
+        on_started(rules, state, advert.highest_foreign)
 
 
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
-    """A peer or HAD knows of that version, so its term was led."""
-    lines.learn_version(state, version)
-    if version is not None and not rules.wrote(version):
-        on_led(rules, state, version.term)
+    """A peer or HAD knows of that version, so a scheduler was started in its term."""
+    if version is not None:
+        lines.learn_version(state, version)
+        on_started(rules, state, version.term)
+
+
+def foreign_term(state: State) -> Term:
+    """Return the term of the last start, unless our live files have what was written in it."""
+    last = state.terms.last_start
+    return NO_TERM if last == state.provenance.term else last
 
 
 def others_led_since(state: State) -> bool:
-    """Whether there was a leadership after the one that wrote the held version."""
-    return state.version is not None and state.terms.highest_foreign > state.version.term
-
-
-def last_known_to(advert: Advert) -> Term:
-    """The last leadership that a peer knows of."""
-    versions = (advert.known, advert.line.version if advert.line else None)
-    return max(
-        advert.leads, advert.highest_foreign, advert.wrote, *(one.term for one in versions if one)
-    )
+    """Return whether a scheduler ran elsewhere in a later term than that of the held version."""
+    return state.version is not None and foreign_term(state) > state.version.term
 
 
 # --- Whether somebody leads ---
@@ -78,35 +86,18 @@ def update_leadership(state: Draft) -> None:
     if exists and not old.exists:
         state.leadership = replace(old, exists=True)
     elif old.exists and not exists:
-        seen = state.had.named > NO_TERM and state.had.named >= state.terms.highest_foreign
+        seen = state.had.named > NO_TERM and state.had.named >= state.terms.last_start
         state.leadership = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
-def adopt_end_of_leadership(
-    rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
-) -> None:
-    """Adopt a peer's view if it saw the last leadership clearly longer than we did.
-
-    The peer may not have seen it end.
-    """
-    ours = state.leadership
-    if ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:
-        return
-    if last_known_to(advert) < lines.last_term(state):
-        return  # It speaks of an earlier one.
-    at = Millis(state.now - advert.idle_ms - late_ms)
-    if not ours.end_seen or at > ours.lost_at + rules.slow_beat_ms:
-        state.leadership = replace(ours, lost_at=at, end_seen=advert.idle_ms > 0)
-
-
 def ended_at(state: State) -> Millis:
-    """The last instant at which a leader may have written; now, if we saw no end."""
+    """Return the last instant at which a leader may have written. If we saw no end, that is now."""
     leadership = state.leadership
     return leadership.lost_at if leadership.end_seen and not leadership.exists else state.now
 
 
 def idle_ms(state: State) -> Millis:
-    """How long there has been no leader; sent in adverts."""
+    """Return for how long there has been no leader, as our adverts say it."""
     leadership = state.leadership
     if leadership.exists:
         return Millis(0)
@@ -115,6 +106,6 @@ def idle_ms(state: State) -> Millis:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Whether there has been no leader for so long that no member with a newer copy can lead."""
+    """Return whether nobody has led for so long that no member with a newer copy can lead."""
     leadership = state.leadership
     return not leadership.exists and state.now >= leadership.lost_at + rules.young_ms

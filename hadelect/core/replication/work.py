@@ -16,10 +16,12 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lines, provenance, saving
 from hadelect.core.replication.effects import (
     Cancel,
+    Concern,
     Fetch,
     Install,
     OpenTerm,
     Restore,
+    Save,
     Scan,
     Snapshot,
     Work,
@@ -27,8 +29,8 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import BreakCause, Lineage, newer
-from hadelect.core.vocabulary import Millis, Name, Term, next_term
+from hadelect.core.versions import BreakCause, Lineage, Origin, newer
+from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
 
@@ -141,7 +143,8 @@ def mark(rules: ReplicationRules, state: State) -> Make | None:
         return None
     if onto.version.term == term and onto.version == state.version:
         return None
-    return lambda number: OpenTerm(number, onto, term)
+    origin = lines.origin_to_continue(state)
+    return lambda number: OpenTerm(number, onto, term, origin)
 
 
 def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
@@ -149,7 +152,8 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
     onto = lines.line_to_continue(rules, state, term)
     empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
     last = state.role is Role.FLUSHING and gap is None
-    return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved, last)
+    origin = lines.origin_to_continue(state)
+    return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved, last, origin)
 
 
 # --- A copy ---
@@ -180,8 +184,21 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 def install(rules: ReplicationRules, state: State, line: Lineage) -> Make:
     live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
+    live = after_planned_end(state, live, state.provenance.term)
+    held = after_planned_end(state, held, state.version.term if state.version else NO_TERM)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, line, live, held, unsaved)
+
+
+def after_planned_end(state: State, save: Save | None, term: Term) -> Save | None:
+    """Raise an alarm for the last writes of that term if its scheduler was stopped on purpose.
+
+    A failover may lose a few seconds. A planned move must lose nothing.
+    """
+    is_planned = term == state.terms.planned_end != NO_TERM
+    if save is None or save.concern is not Concern.LEFTOVER or not is_planned:
+        return save
+    return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, line: Lineage) -> Make | None:
@@ -230,7 +247,8 @@ def fetch(source: Name, line: Lineage) -> Make:
 def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
     term = term_to_restore_in(rules, state)
     onto, unsaved = lines.line_to_continue(rules, state, term), bool(state.consent.unsaved)
-    return lambda number: Restore(number, asked.source, onto, term, unsaved)
+    origin = Origin("", replaces=state.terms.last_start)
+    return lambda number: Restore(number, asked.source, onto, term, unsaved, origin)
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
@@ -239,7 +257,7 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
     The next leader's versions carry a higher term still (core/replica_gate.py).
     """
     own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
-    last = lines.last_term(state)
+    last = state.terms.last_start
     return own if own and own >= last else next_term(last, rules.seat)
 
 

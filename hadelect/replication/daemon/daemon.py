@@ -230,6 +230,7 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
         provenance_ms=_millis(time.time() - stored.at),
         rebooted=(stored.boot if record else note_file.boot()) not in {"", boot_id()},
         in_use=store.is_in_use(),
+        planned_end=note.planned_end,
     )
 
 

@@ -577,7 +577,7 @@ class FileWork:
 
     def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
         number = self._tools.store.number
-        return lambda digest: continued(effect.onto, effect.term, digest, number)
+        return lambda digest: continued(effect.onto, effect.term, digest, number, effect.origin)
 
     def _report_rot(self) -> None:
         for path in self._tools.store.rotten():

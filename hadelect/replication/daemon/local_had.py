@@ -28,6 +28,7 @@ from hadelect.runtime.net.wire import (
     MAX_WORDS,
     ProtocolError,
     bounded,
+    mark_within,
     put_replica,
     take_version,
     text,
@@ -166,13 +167,7 @@ def event_of(message: pb.FromHad) -> Event | None:
 
     match message.WhichOneof("message"):
         case "told":
-            update = message.told
-            leader = Name(text(update.leader, "leader")) if update.leader else None
-            term = Term(number(update.term, "term"))
-            since = Millis(number(update.since, "since")) if update.since else None
-            return LeaderUpdate(
-                leader, term, update.leads, update.started, update.stopped, since, update.leaving
-            )
+            return take_leader_update(message.told)
         case "prepare":
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None
@@ -185,6 +180,22 @@ def event_of(message: pb.FromHad) -> Event | None:
         case "cancel":
             return Unwanted(number(message.cancel.id, "id"))
     return None
+
+
+def take_leader_update(told: pb.Told) -> LeaderUpdate:
+    """Raises ProtocolError."""
+    return LeaderUpdate(
+        Name(text(told.leader, "leader")) if told.leader else None,
+        Term(bounded(told.term, "term", MAX_NUMBER)),
+        leads=told.leads,
+        started=told.started,
+        stopped=told.stopped,
+        since=Millis(bounded(told.since, "since", MAX_NUMBER)) if told.since else None,
+        leaving=told.leaving,
+        mark=mark_within(told),
+        is_certain=told.is_certain,
+        planned_end=Term(bounded(told.planned_end, "planned_end", MAX_NUMBER)),
+    )
 
 
 class HadStream:

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import Break, Lineage, TermEnd, Version, break_cause
+from hadelect.core.versions import Break, Lineage, Origin, TermEnd, Version, break_cause
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, NewerError, StoreError
@@ -54,7 +54,7 @@ _SCHEMA = f"""
 CREATE TABLE state(format, roots, live, side0, side1, switching, catching_up, seed);
 CREATE TABLE versions(
     id INTEGER PRIMARY KEY AUTOINCREMENT, term, sequence, digest, ends, taken_at, entries, size,
-    buckets, complete, store, last_break);
+    buckets, complete, store, last_break, origin);
 CREATE TABLE entries(
     id INTEGER PRIMARY KEY, root INTEGER, path BLOB, parent BLOB, kind, mode, uid, gid, size,
     mtime_ns, target BLOB, bucket, digest BLOB, file INTEGER, born INTEGER,
@@ -149,7 +149,7 @@ class Catalog:
         made_for = self.get("roots")
         columns = [row[1] for row in self.db.execute("PRAGMA table_info(versions)")]
         # Earlier releases made the table without these, and ignore them: the format is the same.
-        for column, default in (("store", "0"), ("last_break", "NULL")):
+        for column, default in (("store", "0"), ("last_break", "NULL"), ("origin", "NULL")):
             if column not in columns:
                 self.db.execute(f"ALTER TABLE versions ADD COLUMN {column} DEFAULT {default}")
         if (old_roots := json.loads(made_for)) != roots:
@@ -333,10 +333,10 @@ class Catalog:
 
     def set_line(self, number: int, line: Lineage, entries: int, size: int) -> None:
         """Record the line and the size of a version."""
-        version, last = line.version, line.last_break
+        version, last, origin = line.version, line.last_break, line.origin
         self.db.execute(
             "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
-            "last_break = ?, taken_at = ?, entries = ?, size = ? WHERE id = ?",
+            "last_break = ?, origin = ?, taken_at = ?, entries = ?, size = ? WHERE id = ?",
             (
                 version.term,
                 version.sequence,
@@ -344,6 +344,7 @@ class Catalog:
                 json.dumps(line.ends),
                 line.store,
                 json.dumps([*last.place, last.cause.value]) if last else None,
+                json.dumps([origin.state_id, origin.replaces]) if origin else None,
                 time.time(),
                 entries,
                 size,
@@ -367,8 +368,8 @@ class Catalog:
 
     def _versions(self, condition: str, *values: object) -> list[VersionRow]:
         found = self.db.execute(
-            "SELECT id, term, sequence, digest, ends, store, last_break, taken_at, entries, size "
-            f"FROM versions WHERE {condition} AND complete ORDER BY id DESC",
+            "SELECT id, term, sequence, digest, ends, store, last_break, origin, taken_at, "
+            f"entries, size FROM versions WHERE {condition} AND complete ORDER BY id DESC",
             values,
         )
         return list(map(_version_row, found))
@@ -389,9 +390,12 @@ def _break_of(column: str | None) -> Break | None:
 
 @lru_cache(maxsize=256)  # Each piece of work lists the versions several times.
 def _version_row(row: tuple[Any, ...]) -> VersionRow:
-    number, term, sequence, digest, ends, store, last_break, taken_at, entries, size = row
+    number, term, sequence, digest, ends, store, last_break, origin, taken_at, entries, size = row
     listed = tuple(TermEnd(*end) for end in json.loads(ends))
-    line = Lineage(Version(Term(term), sequence, digest), listed, store, _break_of(last_break))
+    version = Version(Term(term), sequence, digest)
+    line = Lineage(
+        version, listed, store, _break_of(last_break), origin and Origin(*json.loads(origin))
+    )
     return VersionRow(number, line, taken_at, entries, size)
 
 

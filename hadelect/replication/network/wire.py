@@ -16,7 +16,7 @@ from hadelect.config.errors import Refused as NoAddress
 from hadelect.config.model import Address
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import ENDS_KEPT, Break, Lineage, TermEnd, break_cause
+from hadelect.core.versions import ENDS_KEPT, Break, Lineage, Origin, TermEnd, break_cause
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
@@ -26,6 +26,7 @@ from hadelect.runtime.net.wire import (
     ProtocolError,
     bounded,
     put_version,
+    take_state_id,
     take_version,
     text,
 )
@@ -104,6 +105,8 @@ def put_line(line: Lineage | None) -> pb.Line | None:
         message.last_break.CopyFrom(
             pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
         )
+    if origin := line.origin:
+        message.origin.CopyFrom(pb.Origin(state_id=origin.state_id, replaces=origin.replaces))
     return message
 
 
@@ -127,7 +130,13 @@ def take_line(message: pb.Line) -> Lineage:
     last = take_break(message.last_break) if message.HasField("last_break") else None
     if last is not None and last.place > version.place:
         raise ProtocolError("the last break of a line comes after its version")
-    return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last)
+    origin = take_origin(message.origin) if message.origin.state_id else None
+    return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last, origin)
+
+
+def take_origin(message: pb.Origin) -> Origin:
+    replaces = Term(bounded(message.replaces, "replaces", MAX_NUMBER))
+    return Origin(take_state_id(message.state_id), replaces)
 
 
 def take_break(message: pb.Break) -> Break:
@@ -244,6 +253,7 @@ def put_advert(advert: Advert) -> bytes:
         others=advert.highest_foreign,
         wrote=advert.wrote,
         clean=advert.clean,
+        is_final=advert.is_final,
         sent_at=advert.sent_at,
         asks=advert.asks,
         echoes=advert.echoes,
@@ -273,6 +283,7 @@ def take_advert(message: bytes) -> Advert:
         highest_foreign=Term(bounded(advert.others, "others", MAX_NUMBER)),
         wrote=Term(bounded(advert.wrote, "wrote", MAX_NUMBER)),
         clean=advert.clean,
+        is_final=advert.is_final,
         sent_at=sent_at(advert),
         asks=bounded(advert.asks, "asks", MAX_NUMBER),
         echoes=bounded(advert.echoes, "echoes", MAX_NUMBER),

@@ -22,7 +22,7 @@ from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.core import messages as core
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import Replica, Version
+from hadelect.core.versions import Replica, StateMark, Version, is_state_id
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_CONFIG,
@@ -228,6 +228,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         fetched_percent=replica.fetched_percent,
         forgotten_term=replica.forgotten_term,
         hindrance=fit_warnings([replica.hindrance])[0],
+        state_id=replica.state_id,
     )
 
 
@@ -276,7 +277,30 @@ def take_replica(message: replication_pb2.Replica) -> Replica:
         fetched_percent=min(message.fetched_percent, 100) if is_fetching else None,
         forgotten_term=Term(bounded(message.forgotten_term, "forgotten_term", MAX_NUMBER)),
         hindrance=fit_warnings([message.hindrance])[0],
+        state_id=take_state_id(message.state_id),
     )
+
+
+def put_mark(mark: StateMark | None) -> replication_pb2.StateMark | None:
+    if mark is None:
+        return None
+    return replication_pb2.StateMark(term=mark.term, number=mark.number, state_id=mark.state_id)
+
+
+def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMark | None:
+    """Return None if the sender runs an earlier release. Raises ProtocolError."""
+    if not within.HasField("mark"):
+        return None
+    mark = within.mark
+    number = bounded(mark.number, "number", MAX_NUMBER)
+    return StateMark(term(mark.term), number, take_state_id(mark.state_id))
+
+
+def take_state_id(state_id: str) -> str:
+    """Check it, because it becomes part of a file's name in mode lock. Raises ProtocolError."""
+    if not is_state_id(state_id):
+        raise ProtocolError("the id of a state is not 16 hexadecimal digits")
+    return state_id
 
 
 def take_version(message: replication_pb2.Version) -> Version:
@@ -321,9 +345,10 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
             envelope.pre_vote_reply.CopyFrom(put_pre_vote_reply(message))
         case core.VoteRequest():
             envelope.send_id.CopyFrom(put_send_id(message))
-        case core.Vote(term, sent_at, replica):
+        case core.Vote(term, sent_at, replica, mark):
             held = put_replica(replica) if replica else None
-            envelope.vote.CopyFrom(pb.Vote(term=term, sent_at=sent_at, replica=held))
+            vote = pb.Vote(term=term, sent_at=sent_at, replica=held, mark=put_mark(mark))
+            envelope.vote.CopyFrom(vote)
         case core.Refused(term, refusal, standing):
             refused = pb.Refused(
                 term=term, refusal=REFUSAL_NAMES[refusal], standing=put_standing(standing)
@@ -496,6 +521,8 @@ def put_standing(standing: core.PeerState) -> pb.Standing:
         unready_because=put_words(standing.unready_because),
         other_mode=standing.other_mode,
         lock=standing.lock,
+        mark=put_mark(standing.mark),
+        mark_is_stored=standing.mark_is_stored,
     )
 
 
@@ -550,7 +577,9 @@ def take(envelope: pb.Envelope) -> core.Message:
         case "vote":
             message = envelope.vote
             sent_at = millis(message.sent_at, "sent_at")
-            return core.Vote(term(message.term), sent_at, replica_within(message))
+            return core.Vote(
+                term(message.term), sent_at, replica_within(message), mark_within(message)
+            )
         case "refused":
             return take_refused(envelope.refused)
         case "withdraw":
@@ -766,6 +795,8 @@ def standing_in(data: bytes) -> core.PeerState:
         unready_because=words(standing.unready_because, "unready_because"),
         other_mode=standing.other_mode,
         lock=text(standing.lock, "lock", least=0),
+        mark=mark_within(standing),
+        mark_is_stored=standing.mark_is_stored,
     )
 
 

@@ -118,6 +118,7 @@ class Daemon:
             provenance_ms=Millis(now - written_at),
             rebooted=boot != disk.boot,
             in_use=self.writing,
+            planned_end=note.planned_end,
         )
 
     def feed(self, event: events.Event) -> None:
@@ -251,7 +252,10 @@ class Daemon:
         gap: BreakCause | None = None,
     ) -> Lineage:
         return as_break(
-            continued(effect.onto, effect.term, digest_of(content), self.disk.number), gap
+            continued(
+                effect.onto, effect.term, digest_of(content), self.disk.number, effect.origin
+            ),
+            gap,
         )
 
     def save(

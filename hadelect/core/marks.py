@@ -1,0 +1,164 @@
+"""The state mark: the voters remember that the pool has a state, and who last ran on it.
+
+1. A leader writes a mark with its term and the id of its state before it starts the scheduler. The
+   mark travels in its Alives, and every follower stores it.
+2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
+   mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So the
+   winner knows of every start, and a leader without a mark has never started.
+3. A leader that replicates nothing, or runs an earlier release, may start at once. Its followers
+   therefore store a mark without an id for its term.
+4. In mode none, in a pool of one, in a hold, and beside a voter of an earlier release, rule 2 does
+   not hold. There every leadership counts as a start, unless its leader says otherwise.
+
+The replication daemon compares its copy with the result (`last_start`).
+"""
+
+from hadelect.core.effects import Record, Send
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Alive, PeerState, Report
+from hadelect.core.queries import (
+    credible,
+    is_vote_embargoed,
+    last_led,
+    reaches,
+    standing_of,
+)
+from hadelect.core.state import Draft, State
+from hadelect.core.versions import NO_MARK, StateMark
+from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
+
+# --- Which start was the last one ---
+
+
+def newest(state: State) -> StateMark:
+    """Return the newest mark that our record has, or that a peer has reported in this run."""
+    found = state.record.mark or NO_MARK
+    for peer in state.peers:
+        mark = peer.standing.mark if peer.standing else None
+        if mark is not None and mark.place > found.place and credible(state, mark.term):
+            found = mark
+    return found
+
+
+def last_start(rules: Rules, state: State) -> StateMark:
+    """Return the mark of the last leadership in which a scheduler may have run."""
+    mark = newest(state)
+    led = state.leading.after if state.leading else last_led(state)
+    if led <= mark.term or voters_keep(rules, state, mark) or is_denied(rules, state, led):
+        return mark
+    return StateMark(led)
+
+
+def voters_keep(rules: Rules, state: State, mark: StateMark) -> bool:
+    """Return whether every start since `mark` had to be stored with a majority first.
+
+    An agreed configuration of a later term may have ended a hold, or removed members by force.
+    """
+    config = state.record.config
+    if not needs_voters(rules) or (config is not None and config.term > mark.term):
+        return False
+    return all(peer.standing is None or peer.standing.mark is not None for peer in state.peers)
+
+
+def needs_voters(rules: Rules) -> bool:
+    """Return whether a start waits until the voters have stored its mark."""
+    return rules.counts_votes and rules.hold is None and not rules.is_alone
+
+
+def is_denied(rules: Rules, state: State, term: Term) -> bool:
+    """Return whether the leader of that term says that it has started no scheduler in it."""
+    seat = term % TERM_STRIDE
+    if seat == rules.seat(rules.me):
+        return state.record.led >= term
+    for peer in state.peers:
+        says = peer.standing
+        if (
+            says
+            and says.mark
+            and says.replica
+            and says.led >= term
+            and rules.seat(peer.name) == seat
+        ):
+            return says.role is not Role.LEADER or reaches(rules, peer, state.now)
+    return False
+
+
+def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
+    """Return whether a majority of the voters tells us now that nobody has started after `mark`."""
+    if not voters_keep(rules, state, mark):
+        return False
+    if state.leading is not None:
+        return True
+    heard = [
+        peer.name
+        for peer in state.peers
+        if peer.standing and not peer.standing.vote_embargoed and reaches(rules, peer, state.now)
+    ]
+    counts_itself = not is_vote_embargoed(rules, state, state.now)
+    return rules.has_majority([*heard, rules.me] if counts_itself else heard)
+
+
+# --- The leader's side ---
+
+
+def write(state: Draft, term: Term, state_id: str) -> bool:
+    """Write the mark of our own leadership, unless it is written. Return whether it is new."""
+    old = state.record.mark or NO_MARK
+    if (old.term, old.state_id) == (term, state_id):
+        return False
+    mark = StateMark(term, old.number + 1 if old.term == term else 0, state_id)
+    state.mark_serial = state.persist(replace(state.record, mark=mark))
+    return True
+
+
+def is_stored(rules: Rules, state: State) -> bool:
+    """Return whether enough voters have our mark on disk for the scheduler to start."""
+    if not needs_voters(rules):
+        return True
+    holders = [peer.name for peer in state.peers if has_stored(peer.standing, state.record.mark)]
+    is_ours_stored = state.durable >= state.mark_serial
+    return rules.has_majority([*holders, rules.me] if is_ours_stored else holders)
+
+
+def has_stored(standing: PeerState | None, mark: StateMark | None) -> bool:
+    """A voter of an earlier release stores no marks, so the start does not wait for it."""
+    if standing is None:
+        return False
+    return standing.mark is None or (standing.mark == mark and standing.mark_is_stored)
+
+
+# --- The voter's side ---
+
+
+def at_boot(rules: Rules, record: Record) -> Record:
+    """Return the record with a mark for every start that may be missing in it.
+
+    An earlier release has written no mark. A leader that needs no voters starts without waiting
+    for its own disk, so a crash may have lost its last mark.
+    """
+    led_last = record.led % TERM_STRIDE == rules.seat(rules.me)
+    if record.mark is None:
+        stopped_as_leader = record.clean and led_last
+        planned_end = record.led if stopped_as_leader else record.planned_end
+        return replace(record, mark=StateMark(record.led), planned_end=planned_end)
+    may_be_lost = led_last and not record.clean and not needs_voters(rules)
+    if may_be_lost and record.led > record.mark.term:
+        return replace(record, mark=StateMark(record.led))
+    return record
+
+
+def with_mark_of(record: Record, alive: Alive) -> Record:
+    """Return the record with the mark of the leader that we follow, if that mark is newer."""
+    mark = alive.standing.mark or StateMark(alive.term)
+    is_leaders_own = mark.term % TERM_STRIDE == alive.term % TERM_STRIDE
+    if is_leaders_own and mark.place > (record.mark or NO_MARK).place:
+        return replace(record, mark=mark)
+    return record
+
+
+def on_stored(rules: Rules, state: Draft) -> None:
+    """Tell the leader at once that its mark is on our disk: its scheduler may wait for that."""
+    mark = state.record.mark
+    if mark is not None and mark.state_id and state.leader in rules.peers:
+        assert state.leader is not None
+        state.do(Send(state.leader, Report(standing_of(rules, state, state.now))))

@@ -1,0 +1,150 @@
+"""Decides whether a scheduler could start on the live files now, and what is wrong if not.
+
+HAD hears the verdict in every report. A problem makes its member unfit to stand for leader. A copy
+that is ready gets the permit to start without any further work (prepare.py).
+"""
+
+from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
+from hadelect.core.versions import newer
+
+ACCEPT = "`hadelect state accept"
+ADOPT = "`hadelect state adopt --reason WHY`"
+
+
+def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
+    """Return whether a scheduler could start here now, and the problem to show, if there is one."""
+    ready, problem = judge_start(rules, state)
+    if not state.writes and (state.consent.loss or state.consent.empty):
+        return ready, ""  # An operator knows the problem and wants a start.
+    return ready, problem
+
+
+def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
+    hopeless = state.job.failures >= work.TRIES
+    if state.shares_with and not state.writes:
+        return False, ""  # Prepare finds out whether the last leader was one of them.
+    if state.live.missing and not (hopeless and state.job.lacks_room):
+        # The remedy is named only when nothing is left to try.
+        hint = how_to_go_on(state) if hopeless or state.role is Role.WRITING else ""
+        return False, f"the state is missing: {state.live.missing}{hint}"
+    if hopeless:
+        trouble = f"{state.job.trouble}{how_to_go_on(state)}"
+        return (
+            state.role is Role.WRITING,
+            f"its copy of the state cannot be kept up to date: {trouble}",
+        )
+    if state.writes:
+        ready = state.role is Role.WRITING or state.clean
+        return ready, "" if lines.may_write(state, state.had.update.term) else later_state_problem(
+            state
+        )
+    return verdict_on_copy(rules, state)
+
+
+def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
+    """Return the verdict of a member on which no scheduler was started in this leadership."""
+    if not state.live.looked or provenance.has_unsaved_writes(state) or state.restoring:
+        return False, ""
+    if is_written_by_stranger(rules, state):  # A start repairs the files all the same.
+        return False, ""
+    line, holder = lines.best(rules, state)
+    if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
+        lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
+        return False, "" if lost else unfetched(state)  # Some member has to lead.
+    if state.held is None:  # A silent peer may have a state that we never had, or have lost.
+        return may_start_without_copy(rules, state) and all_sure(rules, state), ""
+    if lag.too_old(rules, state):
+        lacks = newer(state.known, line.version if line else None)
+        return False, stale(state, lacks=lacks) + way_out(state)
+    heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
+    return heard and not state.live.dirty and not terms.others_led_since(state), ""
+
+
+def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
+    """Return whether a member that holds no version may start on its files without consent.
+
+    It may if no scheduler was ever started, or if the last one ran on these very files. Before
+    replication is switched on, there is no provenance to show that, and the mark has no id.
+    """
+    last, mark = state.terms.last_start, state.had.update.mark
+    if state.known is not None:
+        return False
+    was_unreplicated = rules.leads(last) and state.live.dirty and not (mark and mark.state_id)
+    return not terms.foreign_term(state) or was_unreplicated
+
+
+def must_repair(state: State) -> bool:
+    """Whether the live files are not the state, though a version is held."""
+    changed = state.live.dirty and not provenance.are_ours(state)
+    return state.held is not None and bool(changed or state.live.missing)
+
+
+def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
+    """Return whether the files of this standby were changed again after several repairs."""
+    return not state.writes and state.live.dirty and work.saves_too_often(rules, state)
+
+
+# --- The peers ---
+
+
+def is_needed(state: State, peer: Peer) -> bool:
+    """Return whether the peer has a newer version, or the one that is damaged here."""
+    line = peer.advert.line if peer.advert else None
+    mends = state.torn and line == state.held
+    return line is not None and (mends or newer(line.version, state.version))
+
+
+def all_sure(rules: ReplicationRules, state: State) -> bool:
+    """Return whether every peer is connected, and has said what its files hold."""
+    return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
+
+
+def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
+    """Return whether a living peer has not answered yet, or is not yet sure of its own files."""
+    if state.now - peer.heard_at >= rules.silent_ms:
+        return False
+    advert = peer.advert
+    return advert is None or advert.echoes < ask or not advert.sure
+
+
+# --- Problems and their remedies, in words ---
+
+
+def later_state_problem(state: State) -> str:
+    term = state.had.update.term
+    return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
+
+
+def unfetched(state: State) -> str:
+    holders = [peer for peer in state.peers if is_needed(state, peer)]
+    if any(peer.failures < work.TRIES for peer in holders):
+        return ""
+    names = ", ".join(peer.name for peer in holders)
+    return f"the newest state cannot be had from {names}: {holders[0].because}"
+
+
+def stale(state: State, *, lacks: bool) -> str:
+    if lag.is_other_state(state):
+        return f"{state.version} here belongs to another state than the one that the pool ran on"
+    if lacks:
+        return f"state {state.known} is out of reach, and {state.version} here is too old"
+    return f"{state.version} here is too old: nobody confirms for long that it is the newest"
+
+
+def way_out(state: State) -> str:
+    """The remedy, if there is no leader that could update our copy."""
+    if state.leadership.exists:
+        return ""
+    return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
+
+
+def how_to_go_on(state: State) -> str:
+    """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
+    if state.live.missing and state.role is Role.WRITING:
+        return f"; `hadelect restart` brings {state.version} back"
+    if state.live.missing:
+        return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
+    if state.torn and must_repair(state):
+        return f"; start a member that has {state.version}, or take the files here: {ADOPT}"
+    return ""
