@@ -7,7 +7,7 @@ This module does not run git: it reads some small files, once per process.
 import os
 import time
 
-RELEASE = "0.3.0"  # The next release, until its commit has the tag v0.3.0.
+RELEASE = "0.4.0"  # The next release, until its commit has the tag v0.4.0.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
 NOTED = "built_from"  # Beside this file: the same, from scripts/built-from, at each build.
 
