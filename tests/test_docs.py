@@ -59,3 +59,11 @@ def test_every_alert_is_in_the_manual() -> None:
     rules = (ROOT / "deploy/prometheus/hadelect.rules.yml").read_text()
     raised = re.findall(r"^ *- alert: (\w+)$", rules, re.MULTILINE)
     assert re.findall(r"^\| `(Hadelect\w+)` \|", METRICS, re.MULTILINE) == raised
+
+
+def test_no_text_stops_the_replication_daemon_before_had() -> None:
+    """A leader needs that daemon for its last copy, and systemctl keeps the typed order."""
+    unsafe = re.compile(r"systemctl.* (\S*restart|stop|disable) .*-replication\S* hadelect-had")
+    patterns = ("*.md", "docs/**/*.md", "deploy/**/*", "scripts/**/*", "hadelect/**/*.py")
+    files = [path for pattern in patterns for path in ROOT.glob(pattern) if path.is_file()]
+    assert [path for path in files if unsafe.search(path.read_text(errors="replace"))] == []

@@ -19,7 +19,12 @@ START_WITNESS = Step("On every witness:", (f"{START} hadelect-had",))
 DRILL = Step("Once, on any member, prove the pool (in a script, add --yes):", ("hadelect drill",))
 RESTART = Step(
     "This member runs. Restart on one machine at a time, the leader last:",
-    ("systemctl try-restart hadelect-replication hadelect-had",),
+    # HAD stops first, because a leader needs its replication daemon for the last copy.
+    (
+        "systemctl stop hadelect-had",
+        "systemctl try-restart hadelect-replication",
+        "systemctl start hadelect-had",
+    ),
 )
 
 

@@ -18,6 +18,16 @@ def typed(page: str, command: str) -> str:
     return command
 
 
+def restart() -> str:
+    """Return the commands that restart both daemons of a member, as the manual gives them."""
+    commands = (
+        "systemctl stop hadelect-had",
+        "systemctl try-restart hadelect-replication",
+        "systemctl start hadelect-had",
+    )
+    return typed("upgrade.md", "\n".join(commands))
+
+
 def install(machines: Sequence[Machine], package: Path) -> list[str]:
     """Returns what apt printed on each machine."""
     shared = machines[0].site.shared

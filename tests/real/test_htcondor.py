@@ -234,12 +234,11 @@ def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
         all_ok(standbys[0])
         assert new not in standbys[0].sh("hadelect status --format json")
         assert leader.pids_of("condor_negotiator")[0] == pids[0]
-        restart = "systemctl try-restart hadelect-replication hadelect-had"
         for machine in standbys:
-            machine.sh(manual.typed("upgrade.md", restart))
+            machine.sh(manual.restart())
             all_ok(machine)
         assert old in leader.sh("hadelect status")
-        leader.sh(restart)
+        leader.sh(manual.restart())
         all_ok(leader)
         assert old not in leader.sh("hadelect status --format json")
 

@@ -124,7 +124,7 @@ def test_certificates_are_renewed_without_a_move(cluster: Cluster) -> None:
     first.sh("hadelect certs renew; mv /etc/hadelect/carry/* /shared/")
     for machine in cluster.machines[1:]:
         machine.sh(f"hadelect certs install /shared/{machine}.json")
-    cluster.controllers.standbys()[0].sh("systemctl restart hadelect-replication hadelect-had")
+    cluster.controllers.standbys()[0].sh(manual.restart())
     all_ok(leader)
     assert leader.sh("pgrep -ox slurmctld") == pid
 

@@ -116,7 +116,11 @@ def test_beside_a_running_member_no_first_start_is_advised(machine: Machine, tmp
         member.bind(f"{tmp_path}/s")
         member.listen()
         printed = machine.init(*options).stdout
-    assert "try-restart" in printed
+    assert [line.strip() for line in printed.splitlines() if "systemctl" in line] == [
+        "systemctl stop hadelect-had",
+        "systemctl try-restart hadelect-replication",
+        "systemctl start hadelect-had",
+    ]
     assert "adopt" not in printed
 
 
