@@ -131,6 +131,13 @@ def test_htcondor(tmp_path: Path) -> None:
     assert condors("99-hadelect.config", "DAEMON_LIST") == ["MASTER", "COLLECTOR"]
 
 
+@pytest.mark.parametrize("name", ["50-central-managers.config", "99-hadelect.config"])
+def test_our_files_for_htcondor_leave_its_tokens_valid(name: str) -> None:
+    """Tokens name TRUST_DOMAIN as their issuer, and a standard pool makes it from CONDOR_HOST."""
+    lines = (DEPLOY / "htcondor" / name).read_text().upper().splitlines()
+    assert not [line for line in lines if line.startswith(("CONDOR_HOST", "TRUST_DOMAIN"))]
+
+
 def scripts() -> dict[str, str]:
     """Those of docs/admin/external.md by their names."""
     found, name = {}, ""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from tests.e2e.lab import until
 from tests.real.machines import DOMAIN, Machine, Site, on_all
+from tests.real.packages import CHECKOUT
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
 NAMES = ("cm1", "cm2", "cm3", "submit")
@@ -13,12 +14,8 @@ CONFIG = "/etc/condor/config.d"
 USER = f"alice@{DOMAIN}"
 
 EVERYWHERE = f"""
-CENTRAL_MANAGER1 = cm1.{DOMAIN}
-CENTRAL_MANAGER2 = cm2.{DOMAIN}
-CENTRAL_MANAGER3 = cm3.{DOMAIN}
-CONDOR_HOST = $(CENTRAL_MANAGER1), $(CENTRAL_MANAGER2), $(CENTRAL_MANAGER3)
+CONDOR_HOST = cm1.{DOMAIN}
 use security : get_htcondor_idtokens
-TRUST_DOMAIN = {DOMAIN}
 UID_DOMAIN = {DOMAIN}
 ENABLE_IPV6 = false
 # A container may not do these.
@@ -44,7 +41,7 @@ NEGOTIATOR_CYCLE_DELAY = 2
 """
 SUBMIT = f"""
 DAEMON_LIST = MASTER, SCHEDD, STARTD
-ALLOW_WRITE = *@{DOMAIN}
+ALLOW_WRITE = *@{DOMAIN}, condor@$(TRUST_DOMAIN)
 NUM_CPUS = 3
 MEMORY = 3072
 use feature : StaticSlots
@@ -72,6 +69,9 @@ class Pool:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
+        """The tokens are made before our file is there, as in a pool that existed before."""
+        ours = (CHECKOUT / "deploy/htcondor/50-central-managers.config").read_text()
+        ours = ours.replace("example.org", DOMAIN)
         for machine in self.machines:
             machine.write(f"{CONFIG}/20-pool.config", EVERYWHERE)
             role = SUBMIT if machine is self.submit else CENTRAL_MANAGER
@@ -80,8 +80,9 @@ class Pool:
                 umask 077; mkdir -p /etc/condor/passwords.d /etc/condor/tokens.d
                 [ -e /shared/POOL ] || openssl rand -base64 48 > /shared/POOL
                 cp /shared/POOL /etc/condor/passwords.d/
-                condor_token_create -identity condor@{DOMAIN} > /etc/condor/tokens.d/condor
-                systemctl enable --now condor""")
+                condor_token_create -identity condor@cm1.{DOMAIN} > /etc/condor/tokens.d/condor""")
+            machine.write(f"{CONFIG}/50-central-managers.config", ours)
+            machine.sh("systemctl enable --now condor")
         self.submit.write("/tmp/jobs", JOBS)
         self.submit.sh("useradd -m alice")
         self.submit.wait_for("runuser -l alice -c 'condor_submit -terse /tmp/jobs'")
