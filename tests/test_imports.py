@@ -45,7 +45,7 @@ def loaded_by(module: str) -> set[str]:
     return set(completed([sys.executable, "-P", "-c", code]).stdout.split())
 
 
-OPENSSL = {"ssl", "_ssl", "_hashlib"}  # 7 MB; SHA-256 is the interpreter's.
+TLS = {"ssl", "_ssl"}
 FOR_PEOPLE = {"click", "rich"}
 
 
@@ -57,10 +57,19 @@ def test_the_daemon_loads_what_it_needs() -> None:
 
 
 def test_the_supervisor_loads_what_it_needs() -> None:
-    """Its pages are the init's, too: no OpenSSL, nothing that one imports out of habit."""
+    """Its pages are the init's, too: no TLS, nothing that one imports out of habit."""
     loaded = loaded_by("hadelect.supervisor.__main__")
     habits = {"asyncio", "dataclasses", "inspect", "logging", "pathlib", "subprocess", "typing"}
-    assert loaded & (OPENSSL | habits) == set()
+    assert loaded & (TLS | habits) == set()
+
+
+def test_the_supervisor_runs_on_a_python_whose_sha256_is_openssls() -> None:
+    """RHEL builds its Python without hash functions of its own."""
+    code = (
+        "import sys; sys.modules.update(_sha2=None, _sha256=None);"
+        "import hadelect.supervisor.__main__, hashlib; print(hashlib.sha256().hexdigest())"
+    )
+    assert completed([sys.executable, "-P", "-c", code]).stdout.startswith("e3b0c442")
 
 
 def test_had_hands_over_without_reading_the_configuration() -> None:
