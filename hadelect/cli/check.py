@@ -21,7 +21,7 @@ from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_member
 from hadelect.config.shared_place import place_advice, place_warnings
-from hadelect.config.state_faults import state_faults
+from hadelect.config.state_faults import crowded_state, state_faults
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
@@ -99,6 +99,8 @@ def report_for(source: ConfigSource, port: int | None = None) -> ConfigReport:
         config = load_for_check(source, port)
         found = (certificate_warnings, peer_names, missing_arping, place_warnings, address_trouble)
         warnings = [warning for look in found for warning in look(config)]
+        if config.replication is not None:
+            warnings += crowded_state(config.controllee, config.replication.roots)
         report = report_of(changed(config, warnings=(*config.warnings, *warnings)))
         return with_state_faults(report, state_faults(config))
     except ConfigError as error:

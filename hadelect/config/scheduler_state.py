@@ -22,6 +22,7 @@ from hadelect.core.frozen import frozen_struct
 class StatePlace:
     path: Path
     source: str  # For people: what names this path.
+    slurmd_spool: Path | None = None  # SlurmdSpoolDir, which belongs to one machine.
 
 
 def state_place(scheduler: ControlleeSpec) -> StatePlace | None:
@@ -98,6 +99,7 @@ def _output(command: list[str], environ: Mapping[str, str], user: str) -> str:
 PACKAGED_SLURMCTLD = "/usr/sbin/slurmctld"  # Other builds have another default slurm.conf.
 PACKAGED_CONFS = (Path("/etc/slurm/slurm.conf"), Path("/etc/slurm-llnl/slurm.conf"))
 DEFAULT_STATE = "/var/spool"
+DEFAULT_SLURMD_SPOOL = "/var/spool/slurmd"
 MAX_INCLUDE_DEPTH = 10
 SETTING = re.compile(r'(\w+)\s*=\s*(?:"([^"]*)"|(\S*))')
 
@@ -112,7 +114,14 @@ def _of_slurmctld(argv: Sequence[str], environ: Mapping[str, str]) -> StatePlace
         return None
     path = Path(settings.get("statesavelocation", DEFAULT_STATE))
     known = _is_path(str(path)) and "clustername" in settings  # Or slurmctld does not start.
-    return StatePlace(path, f"StateSaveLocation of {conf}") if known else None
+    source = f"StateSaveLocation of {conf}"
+    return StatePlace(path, source, slurmd_spool_in(settings)) if known else None
+
+
+def slurmd_spool_in(settings: Mapping[str, str]) -> Path | None:
+    """Return SlurmdSpoolDir of these settings of slurm.conf, or None if it is no full path."""
+    text = settings.get("slurmdspooldir", DEFAULT_SLURMD_SPOOL)
+    return Path(text) if _is_path(text) else None
 
 
 def _slurm_conf(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:

@@ -13,6 +13,19 @@ from hadelect.config.mounts import mounts_within
 from hadelect.config.scheduler_state import state_place
 
 WILDCARDS = frozenset("*?[")
+# Many programs keep files in these directories, and each machine needs its own.
+SYSTEM_DIRECTORIES = (
+    "/etc",
+    "/home",
+    "/run",
+    "/tmp",  # noqa: S108 - No file is made there.
+    "/usr/local",
+    "/var/cache",
+    "/var/lib",
+    "/var/log",
+    "/var/spool",
+    "/var/tmp",  # noqa: S108 - No file is made there.
+)
 
 
 def state_faults(config: Config) -> tuple[str, ...]:
@@ -73,6 +86,41 @@ def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[st
             f" ({place.source}), so that is not replicated; put it into STATE_FILE on all members,"
             " and restart the replication daemons"
         )
+
+
+def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """Yield what the replication daemon warns of after it has read the scheduler's own files."""
+    yield from other_place(scheduler, roots)
+    yield from crowded_state(scheduler, roots)
+
+
+def crowded_state(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """Yield a warning for each root that is not the scheduler's alone.
+
+    `check config` does not fail for this, because replication works. It copies too much.
+    """
+    place = state_place(scheduler)
+    for text in files_of_others(roots, place.slurmd_spool if place else None):
+        yield (
+            f"STATE_FILE: {text}; stop the pool, move the state to a directory of its own, and name"
+            " that directory in STATE_FILE and in the scheduler's configuration"
+        )
+
+
+def files_of_others(roots: Sequence[Path], slurmd_spool: Path | None) -> Iterator[str]:
+    """Yield one sentence for each root that also holds the files of other programs."""
+    places = {Path(name): "files of other programs" for name in SYSTEM_DIRECTORIES}
+    if slurmd_spool is not None:
+        places.setdefault(slurmd_spool, f"SlurmdSpoolDir ({slurmd_spool})")
+    for root in roots:
+        if held := [what for place, what in places.items() if _contains(root, place)]:
+            yield f"{root} also holds {held[0]}, which replication would replace on every standby"
+
+
+def _contains(root: Path, place: Path) -> bool:
+    """Return whether `place` is at or below `root`, as it is written or after following links."""
+    real = Path(os.path.realpath(place))
+    return place.is_relative_to(root) or real.is_relative_to(os.path.realpath(root))
 
 
 def _is_same(one: Path, other: Path) -> bool:

@@ -143,7 +143,7 @@ class SetupWatch:
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
-        faults = state_faults.other_place(self._deps.config().controllee, self._roots)
+        faults = state_faults.scheduler_faults(self._deps.config().controllee, self._roots)
         self._warn("scheduler", await in_a_daemon_thread("setup", lambda: tuple(faults)))
 
     def _warn(self, topic: str, texts: tuple[str, ...]) -> None:

@@ -17,6 +17,7 @@ from hadelect.config.scheduler_state import (
     DEFAULT_STATE,
     PACKAGED_CONFS,
     slurm_settings,
+    slurmd_spool_in,
 )
 from hadelect.config.schema import builtins
 from hadelect.config.values import Settings
@@ -33,6 +34,8 @@ class Scheduler:
     pool = "hadelect"  # HAD_POOL.
     example = ""  # Its directory in deploy/.
     needs_address = False
+    state_option = "--state"  # This is where the administrator names another place for the state.
+    slurmd_spool: Path | None = None
 
     def __init__(self, program: str, arguments: str = "") -> None:
         self.program = program
@@ -166,6 +169,8 @@ class Slurm(Scheduler):
         names = [name for line in self._hosts for name in line.partition("(")[0].split(",")]
         self.members = names if len(names) > 1 else []
         self.state = (Path(dict(settings).get("statesavelocation", DEFAULT_STATE)),)
+        self.state_option = f"StateSaveLocation of {self._conf}"
+        self.slurmd_spool = slurmd_spool_in(dict(settings))
         if len(self._hosts) > 1:
             self.shared_because = f"{self._conf} has a backup controller"
         timeout = dict(settings).get("messagetimeout", "")

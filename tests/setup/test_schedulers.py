@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
+from hadelect.config.state_faults import scheduler_faults
 from hadelect.setup.layout import deploy
 from hadelect.setup.pool import settings_in
 from tests.setup.conftest import WITNESS, Machine
@@ -116,3 +117,36 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
 def test_a_configuration_that_cannot_be_read(machine: Machine, home: Path, scheduler, file):
     (home / file).unlink()
     assert "cannot be read" in machine.init("--scheduler", scheduler, code=1).stderr
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "",
+        "StateSaveLocation=/var/spool/",
+        "StateSaveLocation=/var/tmp",
+        "StateSaveLocation=/var/lib",
+        "StateSaveLocation=/var/spool/slurmd",
+        "StateSaveLocation={home}/server_priv SlurmdSpoolDir={home}/server_priv",
+        "StateSaveLocation={home}/server_priv SlurmdSpoolDir={home}/server_priv/d.%n",
+        "StateSaveLocation={home}/server_priv SlurmdSpoolDir={home}/link/d",
+    ],
+)
+def test_a_directory_of_other_programs_is_not_replicated(machine: Machine, home: Path, lines):
+    (home / "link").symlink_to("server_priv")
+    (home / "more.conf").write_text(f"SlurmctldHost=127.0.0.1,10.77.0.2\n{lines.format(home=home)}")
+    refusal = machine.init("--scheduler", "slurm", *ADDRESS, "--state-is", "local", code=1).stderr
+    assert f"name that directory in StateSaveLocation of {home}/slurm.conf" in refusal
+    assert not machine.root.exists()
+
+
+def test_a_pool_that_replicates_slurmds_files_is_warned(machine: Machine, home: Path):
+    """Its daemons still start."""
+    machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)
+    with (home / "more.conf").open("a") as file:
+        file.write(f"SlurmdSpoolDir={home}/server_priv/d\n")
+    printed = machine.run("check", "config", "--config", machine.conf, code=1).stdout
+    assert f"warning: STATE_FILE: {home}/server_priv also holds SlurmdSpoolDir" in printed
+    config = load(machine.conf)
+    (warning,) = scheduler_faults(config.controllee, config.replication.roots)
+    assert warning in printed
