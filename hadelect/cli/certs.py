@@ -71,6 +71,15 @@ class Site:
             )
         return Authority.of(_needed(self.tls.ca), key)
 
+    def require_key_of_its_own(self, key_file: str | None) -> None:
+        """Refuse to replace a file that holds the authority's key. Raises SetupError."""
+        path = Path(key_file) if key_file else self.layout.authority_key
+        if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
+            raise SetupError(
+                f"{path} holds the authority's key, and would be replaced by this machine's new"
+                " key; copy it to another file, and name the copy with --ca-key"
+            )
+
     @property
     def conf(self) -> str:
         try:
@@ -213,6 +222,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
     with site_of(source) as site:
         authority, voters = site.authority(ca_key), site.pool.members + site.pool.witnesses
         me = own_entry_among(voters)
+        site.require_key_of_its_own(ca_key)
         identity = authority.issue(site.hosts_of(me), days)
         parcels = [
             Parcel(one.host, Purpose.MEMBER, site.conf, authority.issue(site.hosts_of(one), days))

@@ -89,17 +89,18 @@ def init(
     if parcel and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
     top, report = Path(root).absolute(), Report(dry_run)
-    layout = Layout(top / DEFAULT_PATH.relative_to("/"))
+    layout = Layout(top / DEFAULT_PATH.relative_to("/"), top)
     try:
         if parcel:
             plan = other_machine(read_parcel(Path(parcel)), layout, top / UNITS)
         else:
             plan = first_machine(_conf(_wish(asked), layout, report), layout, top / UNITS)
+        _require_below(top, plan)
         _install(plan, report, force=force)
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
-        report.check = report_for(ConfigSource(str(layout.conf)))
+        report.check = report_for(_as_written(plan, layout))
     _print(report, form)
     if top != Path("/"):
         print_line(f"hadelect: this was a trial in {top}: do not do these steps", err=True)
@@ -121,6 +122,25 @@ def _conf(wish: Wish, layout: Layout, report: Report) -> str:
     if settings.errors:
         raise SetupError("\n".join(settings.errors))
     return text
+
+
+def _require_below(root: Path, plan: Installation) -> None:
+    """Refuse a trial that would write outside its root through a link. Raises SetupError."""
+    for file in plan.files:
+        if not file.path.resolve().is_relative_to(root.resolve()):
+            raise SetupError(
+                f"{file.path} leads to {file.path.resolve()}, which is outside --root; remove that"
+                " link, or name an empty directory"
+            )
+
+
+def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
+    """Return the configuration to check. A trial is judged by its own certificate files."""
+    if plan.tls is None or layout.root == Path("/"):
+        return ConfigSource(str(layout.conf))
+    paths = {"CERT": plan.tls.cert, "KEY": plan.tls.key, "CA": plan.tls.ca}
+    settings = tuple(f"HAD_TLS_{name}={path}" for name, path in paths.items())
+    return ConfigSource(str(layout.conf), settings)
 
 
 def _install(plan: Installation, report: Report, *, force: bool) -> None:

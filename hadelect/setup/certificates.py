@@ -1,6 +1,7 @@
 """A pool's certificate authority, and what it issues. Keys are ECDSA on P-256."""
 
 import ipaddress
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -20,6 +21,7 @@ AUTHORITY_DAYS = 30 * 365
 CLOCKS_DIFFER = timedelta(days=1)  # A certificate is valid from so long ago.
 LONGEST_COMMON_NAME = 64
 PEM = serialization.Encoding.PEM
+PRIVATE_KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.*?-----END \1-----\s*", re.DOTALL)
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
@@ -68,7 +70,7 @@ class Authority:
         key = _key_in(key_pem)
         for cert in certificates_in(trusted):
             if cert.public_key() == key.public_key():
-                return cls(cert, key, trusted)
+                return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))  # Other machines get this.
         raise SetupError("the key is of no authority in HAD_TLS_CA; name the right one: --ca-key")
 
     @property
@@ -104,6 +106,11 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
         raise SetupError(
             "a file holds no certificate in PEM; `hadelect check config` says which"
         ) from None
+
+
+def keys_in(pem: bytes) -> bytes:
+    """Return the private keys among this PEM text."""
+    return b"".join(found[0] for found in PRIVATE_KEY.finditer(pem))
 
 
 def names_of(cert: x509.Certificate) -> list[str]:

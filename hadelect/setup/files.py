@@ -47,6 +47,7 @@ def content_of(path: Path) -> bytes | None:
 
 def write_all(files: Sequence[File]) -> None:
     """Raises SetupError."""
+    _require_different_places(files)
     with contextlib.ExitStack() as undo:
         changed = [file for file in files if file.change is not Change.UNCHANGED]
         staged = [(_stage(file, undo), file.path.resolve()) for file in changed]
@@ -54,6 +55,13 @@ def write_all(files: Sequence[File]) -> None:
         undo.pop_all()
     for backup in filter(None, backups):
         backup.unlink()
+
+
+def _require_different_places(files: Sequence[File]) -> None:
+    """Refuse two files for one place, because the second would delete the backup of the first."""
+    places = [file.path.resolve() for file in files]
+    if twice := [place for place in places if places.count(place) > 1]:
+        raise SetupError(f"{twice[0]} would be written twice; give each purpose a file of its own")
 
 
 def _stage(file: File, undo: contextlib.ExitStack) -> Path:

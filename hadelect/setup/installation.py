@@ -23,6 +23,7 @@ class Installation:
     files: list[File]
     steps: list[Step] = field(default_factory=list)
     member: Address | None = None  # None on a client.
+    tls: TlsSpec | None = None  # This is where a member's certificate files are written.
 
     @property
     def conf(self) -> File:
@@ -103,7 +104,7 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     """Raises SetupError."""
     settings = settings_in(parcel.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
-    tls = TlsSpec(cert, key, ca) if cert and key and ca else layout.tls
+    tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
     conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
     files = [conf, *identity_files(tls, parcel.identity)]
     if parcel.purpose is Purpose.CLIENT:
@@ -123,7 +124,7 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     if steps.runs_already(settings):
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
         next_steps = [steps.RESTART] if is_changed else []
-    return Installation(files, next_steps, me)
+    return Installation(files, next_steps, me, tls)
 
 
 def _require_own_disk(pool: Pool) -> None:

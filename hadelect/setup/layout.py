@@ -6,8 +6,8 @@ from pathlib import Path
 
 from hadelect.config.model import TlsSpec
 from hadelect.setup import SetupError
-from hadelect.setup.certificates import Identity
-from hadelect.setup.files import SECRET, File
+from hadelect.setup.certificates import Identity, keys_in
+from hadelect.setup.files import SECRET, File, content_of
 from hadelect.setup.parcel import Parcel
 
 PACKAGED = Path("/usr/share/hadelect")
@@ -17,6 +17,12 @@ UNITS_COMMAND = "/usr/local/bin/hadelect"  # As deploy/systemd has it.
 @dataclass(frozen=True, slots=True)
 class Layout:
     conf: Path
+    root: Path = Path("/")  # In a trial with `init --root`, nothing is written outside it.
+
+    def below_root(self, path: Path) -> Path:
+        """Return where a file goes that the configuration names by `path`."""
+        is_inside = path.resolve().is_relative_to(self.root.resolve())
+        return path if is_inside else self.root / path.resolve().relative_to("/")
 
     @property
     def tls(self) -> TlsSpec:
@@ -53,8 +59,18 @@ def _file_name(host: str) -> str:
 
 
 def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
-    key = File(tls.key, identity.key, SECRET)
-    return [File(tls.cert, identity.cert), key, File(tls.ca, identity.ca)]
+    """Return the files for this identity. Certificate and key may be in one. Raises SetupError."""
+    if tls.ca.resolve() in {tls.cert.resolve(), tls.key.resolve()}:
+        raise SetupError(
+            f"HAD_TLS_CA ({tls.ca}) also holds this machine's certificate or key; put the"
+            " authority's certificate into a file of its own, and name that file in HAD_TLS_CA"
+        )
+    # The authority's key may be kept beside its certificate, and must not get lost.
+    kept = keys_in(content_of(tls.ca) or b"")
+    trusted = File(tls.ca, identity.ca.rstrip() + b"\n" + kept if kept else identity.ca)
+    if tls.cert.resolve() == tls.key.resolve():
+        return [File(tls.key, identity.cert + identity.key, SECRET), trusted]
+    return [File(tls.cert, identity.cert), File(tls.key, identity.key, SECRET), trusted]
 
 
 def deploy() -> Path:

@@ -70,3 +70,64 @@ def test_an_authority_that_was_made_by_hand(first: Machine, tmp_path: Path):
     first.certs("renew", "--ca-key", key)
     assert set(days_left(first).values()) == {99}
     assert not read_and_try(load(first.conf).tls, "127.0.0.1").warnings
+
+
+def join(machine: Machine, *names: str) -> Path:
+    """Put these files of tls/ into one, and let the configuration name that file instead."""
+    both = machine.etc / "tls/both.pem"
+    both.touch(0o600)
+    both.write_bytes(b"".join((machine.etc / "tls" / name).read_bytes() for name in names))
+    for name in names:
+        machine.conf.write_text(machine.conf.read_text().replace(f"tls/{name}", "tls/both.pem"))
+    return both
+
+
+def test_certificate_and_key_may_be_in_one_file(first: Machine):
+    both = join(first, "cert.pem", "key.pem")
+    before = both.read_bytes()
+    first.certs("renew")
+    assert both.read_bytes() != before
+    assert stat.S_IMODE(both.stat().st_mode) == 0o600
+    assert not read_and_try(load(first.conf).tls, "127.0.0.1").warnings
+
+
+def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: Machine):
+    join(first, "cert.pem", "key.pem", "ca.pem")
+    before = first.files()
+    assert "a file of its own" in first.certs("renew", code=1).stderr
+    assert first.files() == before
+
+
+def test_the_authoritys_key_beside_its_certificate_stays_here(first: Machine):
+    """It is neither lost nor carried to other machines."""
+    both = join(first, "ca.pem", "ca-key.pem")
+    before = both.read_bytes()
+    first.certs("renew", "--ca-key", both)
+    assert both.read_bytes() == before
+    assert b"PRIVATE" not in read_parcel(first.etc / "carry/10.77.0.2.json").identity.ca
+
+
+def test_renew_never_replaces_the_authoritys_key(first: Machine):
+    key = first.etc / "tls/key.pem"
+    key.write_bytes((first.etc / "tls/ca-key.pem").read_bytes())
+    before = first.files()
+    assert "copy it" in first.certs("renew", "--ca-key", key, code=1).stderr
+    assert first.files() == before
+
+
+@pytest.mark.parametrize("whom", [("127.0.0.1",), ("10.77.0.9", "--client")])
+def test_a_trial_leaves_the_files_that_its_configuration_names(first: Machine, tmp_path, whom):
+    first.conf.write_text(first.conf.read_text().replace("$(CONFIG_ROOT)", str(first.etc)))
+    first.certs("issue", *whom)
+    before, trial = first.files(), Machine(tmp_path / "trial")
+    trial.init("--from", first.etc / f"carry/{whom[0]}.json", "--force")
+    assert first.files() == before
+    assert (trial.root / first.etc.relative_to("/") / "tls/key.pem").exists()
+
+
+def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path):
+    before, trial = first.files(), Machine(tmp_path / "trial")
+    trial.etc.parent.mkdir(parents=True)
+    trial.etc.symlink_to(first.etc)
+    assert "outside --root" in trial.init(*PROGRAM, *MEMBERS, "--force", code=1).stderr
+    assert first.files() == before
