@@ -5,6 +5,7 @@ The first line and the exit code follow the convention of monitoring plug-ins:
 """
 
 import os
+import re
 import shutil
 import time
 from dataclasses import asdict, dataclass, replace
@@ -20,7 +21,13 @@ from hadelect.config.errors import ConfigError, in_full, printable
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback, resolve_within_limit, same_member
-from hadelect.config.shared_place import place_advice, place_warnings
+from hadelect.config.shared_place import (
+    guard_command,
+    mount_point_of,
+    mounts_to_guard,
+    place_advice,
+    place_warnings,
+)
 from hadelect.config.state_faults import crowded_state, state_faults
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
@@ -31,6 +38,7 @@ from hadelect.runtime.service_address import trouble_with
 from hadelect.supervisor.linux import lacks
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
+MOUNT_PROGRAMS = ("mount", "mountpoint", "findmnt")
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +107,7 @@ def report_for(source: ConfigSource, port: int | None = None) -> ConfigReport:
         config = load_for_check(source, port)
         found = (certificate_warnings, peer_names, missing_arping, place_warnings, address_trouble)
         warnings = [warning for look in found for warning in look(config)]
+        warnings += missing_guard(config)
         if config.replication is not None:
             warnings += crowded_state(config.controllee, config.replication.roots)
         report = report_of(changed(config, warnings=(*config.warnings, *warnings)))
@@ -185,6 +194,35 @@ def missing_arping(config: Config) -> tuple[str, ...]:
         for name, word in runs
         if word.startswith("/") and _script_runs("arping", Path(word))
     )
+
+
+def missing_guard(config: Config) -> tuple[str, ...]:
+    """Warn if the scheduler would start on an empty directory while its share is not mounted."""
+    if config.replication is not None or config.witness:
+        return ()
+    lock_file = config.lock_file if config.arbitration == "lock" else None
+    own_disk = mount_point_of(config.state_dir)
+    points = [one for one in mounts_to_guard(config.state_files, lock_file) if one != own_disk]
+    hook = dict(config.errands).get("HAD_PRE_START")
+    return tuple(
+        f"STATE_FILE: while {point} is not mounted, {config.controllee.name} would start without"
+        f" its state; let HAD_PRE_START run `{guard_command(points)}`"
+        for point in points
+        if hook is None or not _looks_after_mount(hook.argv, point)
+    )
+
+
+def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
+    """Return whether this command seems to check or mount `point`.
+
+    A script may get the place from a variable, so any script that deals with mounts is trusted.
+    """
+    words = re.split(r"""[\s;&|'"]+""", " ".join(argv))
+    if any(Path(word).name in MOUNT_PROGRAMS for word in words):
+        paths = (Path(word).resolve() for word in words if word.startswith("/"))
+        return point in paths
+    scripts = [Path(word) for word in words if word.startswith("/")]
+    return any(_script_runs(name, script) for script in scripts for name in MOUNT_PROGRAMS)
 
 
 def _script_runs(program: str, script: Path) -> bool:

@@ -1,13 +1,16 @@
-"""Mode lock: where the lock is, and what holds on that file system."""
+"""Where the lock and a shared state are, and what holds on those file systems."""
 
-from collections.abc import Iterable, Iterator
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Address, Config
-from hadelect.config.mounts import file_system_of
+from hadelect.config.mounts import file_system_of, mounts
 from hadelect.config.own_entry import is_loopback
 
 FSTAB = Path("/etc/fstab")
+ROOT = Path("/")
+MOUNTPOINT = "/usr/bin/mountpoint"
 # File systems that no other machine sees, unless this one exports them.
 LOCAL_FILE_SYSTEMS = (
     "bcachefs",
@@ -83,15 +86,44 @@ def place_advice(config: Config) -> Iterator[str]:
 
 def unmounted(path: Path) -> str:
     """The place in /etc/fstab where `path` belongs, if nothing is mounted there; else ""."""
-    path = path.resolve()
-    places = [
+    nearest = _nearest(path, _places_in_fstab())
+    return str(nearest) if nearest != ROOT and not nearest.is_mount() else ""
+
+
+def mount_point_of(path: Path) -> Path:
+    """Return where the file system of `path` is mounted, or should be according to /etc/fstab."""
+    return _nearest(path, [*(mount.point for mount in mounts()), *_places_in_fstab()])
+
+
+def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]:
+    """Return the mount points of a shared state that must be checked before each start.
+
+    A share that is not mounted looks like an empty state. The share of the lock needs no check,
+    because a member cannot get the lock without it.
+    """
+    certain = {ROOT, mount_point_of(lock_file)} if lock_file else {ROOT}
+    return [point for point in dict.fromkeys(map(mount_point_of, state)) if point not in certain]
+
+
+def guard_command(points: Sequence[Path]) -> str:
+    """Return a command for HAD_PRE_START that fails unless all these places are mounted."""
+    if len(points) < 2:
+        return f"{MOUNTPOINT} -q {shlex.quote(str(points[0]))}" if points else ""
+    each = f'for point; do {MOUNTPOINT} -q "$point" || exit; done'
+    return shlex.join(("/bin/sh", "-c", each, "sh", *map(str, points)))
+
+
+def _nearest(path: Path, places: Iterable[Path]) -> Path:
+    above = filter(path.resolve().is_relative_to, places)
+    return max(above, key=lambda place: len(place.parts), default=ROOT)
+
+
+def _places_in_fstab() -> list[Path]:
+    return [
         Path(words[1].replace("\\040", " "))
         for words in map(str.split, _lines(FSTAB))
         if len(words) > 2 and words[1].startswith("/") and not words[0].startswith("#")
     ]
-    above = [place for place in places if path.is_relative_to(place)]
-    nearest = max(above, key=lambda place: len(place.parts), default=None)
-    return str(nearest) if nearest is not None and not nearest.is_mount() else ""
 
 
 def _lines(file: Path) -> list[str]:

@@ -6,8 +6,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config.model import Address, ServiceAddress
-from hadelect.config.mounts import file_system_of, mounts
-from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, unmounted
+from hadelect.config.mounts import file_system_of
+from hadelect.config.shared_place import (
+    CLUSTER,
+    LOCAL_FILE_SYSTEMS,
+    guard_command,
+    mounts_to_guard,
+    unmounted,
+)
 from hadelect.setup import SetupError
 from hadelect.setup.pool import HAD_PORT, REPLICATION_PORT, with_port
 from hadelect.setup.schedulers import Scheduler
@@ -121,13 +127,8 @@ def text_of(wish: Wish, choice: Choice) -> str:
 
 
 def _guard(wish: Wish, choice: Choice) -> str:
-    """A share that is not mounted is an empty state. In mode lock, the lock is missing then."""
-    if not choice.is_shared or choice.mode == "lock":
-        return ""
-    state = wish.state[0].resolve()
-    above = [mount.point for mount in mounts() if state.is_relative_to(mount.point)]
-    point = max(above, key=lambda point: len(point.parts), default=Path("/"))
-    return f"/usr/bin/mountpoint -q {point}" if point != Path("/") else ""
+    """Return the command that keeps the scheduler from starting on a share that is missing."""
+    return guard_command(mounts_to_guard(wish.state, choice.lock_file)) if choice.is_shared else ""
 
 
 def _address_lines(address: ServiceAddress | None) -> str:
