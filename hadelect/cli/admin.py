@@ -13,7 +13,6 @@ import os
 import pwd
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from pathlib import Path
 from typing import Any, NoReturn
 
 import click
@@ -38,7 +37,7 @@ from hadelect.cli.options import (
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
-from hadelect.config.load import load_control_socket
+from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -90,7 +89,7 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
     with if_interrupted("nothing was done" if is_dry else GOES_ON):
-        reply: CommandReply = await send_here(pool.control_socket, request, seconds + GRACE_SECONDS)
+        reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
     return reply
 
 
@@ -299,7 +298,7 @@ async def undrain(source: ConfigSource, member: str, reason: str) -> CommandRepl
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
-    await warn_if_unfit(pool.control_socket, member)
+    await warn_if_unfit(pool, member)
     return reply
 
 
@@ -349,8 +348,8 @@ def reload(source: ConfigSource, form: str) -> None:
     Exit code: 0 all of it holds or waits for a restart, 1 refused (with the reason), 3 no member
     here to ask.
     """
-    socket = loaded(load_control_socket, source.path, source.settings)
-    reply = asyncio.run(_reload(socket))
+    pool = loaded(load_for_reload, source.path, source.settings)
+    reply = asyncio.run(_reload(pool))
     if form == "json":
         click.echo(json.dumps(_reload_dict(reply), indent=2))
     else:
@@ -358,9 +357,9 @@ def reload(source: ConfigSource, form: str) -> None:
     sys.exit(Exit.OK if reply.ok else Exit.REFUSED)
 
 
-async def _reload(socket: Path) -> ReloadReply:
-    reply: ReloadReply = await send_here(socket, ReloadRequest(operator=operator()), RELOAD_SECONDS)
-    await asyncio.gather(warn_of_hold(socket), warn_if_unfit(socket))
+async def _reload(pool: PoolView) -> ReloadReply:
+    reply: ReloadReply = await send_here(pool, ReloadRequest(operator=operator()), RELOAD_SECONDS)
+    await asyncio.gather(warn_of_hold(pool), warn_if_unfit(pool))
     return reply
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import click
 
 from hadelect.cli.admin import RELOAD_SECONDS, operator
-from hadelect.cli.client import send_here
+from hadelect.cli.client import require_no_other_pool, send_here
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
 from hadelect.cli.output import Exit, Failure, print_line
@@ -267,13 +267,14 @@ def install(source: ConfigSource, file: str) -> None:
 
 def _install(site: Site, files: list[File]) -> None:
     """Write them, and let the daemons that run here read them. Raises SetupError, Failure."""
+    asyncio.run(require_no_other_pool(site.pool))
     write_all(files)
     print_line(f"wrote {site.tls.cert}; it ends {next(_rows('', site.tls.cert)).ends}")
     with contextlib.suppress(OSError):  # None runs.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is None:
         request = ReloadRequest(operator=operator())
-        reply = asyncio.run(send_here(site.pool.control_socket, request, RELOAD_SECONDS))
+        reply = asyncio.run(send_here(site.pool, request, RELOAD_SECONDS))
         if not reply.ok:
             text = (
                 f"the member has not taken it: {'; '.join(reply.problems)}; then `hadelect reload`"

@@ -4,6 +4,7 @@
 2. A member that does not answer is a value with the reason (`NoAnswer`), not an exception.
 3. Commands go through the local Unix socket only, where owner and group decide who may give
    them; the local member passes them on to the leader.
+4. The local member is asked for its status first, so no command reaches another pool.
 """
 
 import os
@@ -23,7 +24,15 @@ import grpc
 import grpc.aio
 
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.cli.targets import check_socket, meant, on_this_machine, require_member, status_json
+from hadelect.cli.targets import (
+    check_socket,
+    meant,
+    on_this_machine,
+    other_members,
+    require_member,
+    require_same_pool,
+    status_json,
+)
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
@@ -94,7 +103,7 @@ async def ask(pool: PoolView) -> Answers:
 
 
 async def _ask_local(pool: PoolView) -> Answers:
-    found = await ask_here(pool.control_socket, StatusRequest(), LOCAL_SECONDS + POOL_SECONDS)
+    found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS + POOL_SECONDS)
     return _answers(pool, (found,), local=True)
 
 
@@ -145,7 +154,7 @@ async def entry_of(pool: PoolView, given: str) -> str:
     try:
         return meant(pool.members + pool.witnesses, given)
     except Failure:
-        status = await _status_here(pool.control_socket)
+        status = await _status_here(pool)
         if not status.HasField("agreed"):
             raise
         now = status.agreed.now
@@ -153,22 +162,22 @@ async def entry_of(pool: PoolView, given: str) -> str:
         return meant(tuple(map(address, names)), given, "no member of this pool")
 
 
-async def warn_of_hold(socket: Path) -> None:
+async def warn_of_hold(pool: PoolView) -> None:
     """One line on stderr if the member on this machine says that the pool is paused or disabled."""
-    for text in hold_warning(await _status_here(socket)):
+    for text in hold_warning(await _status_here(pool)):
         print_line(f"hadelect: {text}", err=True)
 
 
-async def warn_if_unfit(socket: Path, member: str = "") -> None:
+async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
     """One line on stderr if `member` (default: the one on this machine) still cannot lead."""
-    view = await _status_here(socket)
+    view = await _status_here(pool)
     for text in still_unfit(view, member or view.answered_by):
         print_line(f"hadelect: {text}", err=True)
 
 
-async def _status_here(socket: Path) -> StatusReply:
+async def _status_here(pool: PoolView) -> StatusReply:
     """Empty if no member answers soon."""
-    found = await ask_here(socket, StatusRequest(), LOCAL_SECONDS)
+    found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS)
     return found if isinstance(found, StatusReply) else StatusReply()
 
 
@@ -362,11 +371,37 @@ async def _watch_local(socket: Path, changed: asyncio.Event) -> None:
 # --- Calls ---
 
 
-async def ask_here(socket: Path, request: Any, seconds: float | None = None) -> Any:
-    """What the member on this machine answers, or NoAnswer."""
+async def ask_here(pool: PoolView, request: Any, seconds: float | None = None) -> Any:
+    """Return what the member on this machine answers, or NoAnswer if it is of another pool."""
+    socket, seconds = pool.control_socket, seconds or POOL_SECONDS
     if problem := check_socket(socket):
         return NoAnswer(str(socket), problem.text)
-    return await _answer(str(socket), local_channel(socket), request, seconds or POOL_SECONDS)
+    is_status = isinstance(request, StatusRequest)
+    first = request if is_status else StatusRequest()
+    status = await _answer(str(socket), local_channel(socket), first, seconds)
+    if isinstance(status, NoAnswer):
+        return status
+    if why := other_members(pool, status.pool, _members_in(status)):
+        return NoAnswer(str(socket), why, silent=False)
+    if is_status:
+        return status
+    return await _answer(str(socket), local_channel(socket), request, seconds)
+
+
+async def require_no_other_pool(pool: PoolView) -> None:
+    """Raise Failure (1) if a member of another pool answers on our socket.
+
+    This is for commands that use the files in HAD_STATE_DIR, and that work while no member runs.
+    """
+    socket = pool.control_socket
+    if check_socket(socket) is None:
+        status = await _answer(str(socket), local_channel(socket), StatusRequest(), POOL_SECONDS)
+        if isinstance(status, StatusReply):
+            require_same_pool(pool, status.pool, _members_in(status))
+
+
+def _members_in(status: StatusReply) -> list[str]:
+    return [status.answered_by, *(row.member for row in status.members)]
 
 
 async def ask_member(
@@ -391,11 +426,17 @@ async def _answer(who: str, channel: grpc.aio.Channel, request: Any, seconds: fl
         return NoAnswer(who, "no answer in time")
 
 
-async def send_here(socket: Path, request: Any, seconds: float) -> Any:
+async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
     """The reply of the member on this machine to a command. Raises Failure."""
+    socket = pool.control_socket
     require_member(socket)
     async with channel_here(socket, f"the member behind {socket}") as channel:
-        return await call(ControlStub(channel), request, seconds)
+        member = ControlStub(channel)
+        status = await call(member, StatusRequest(), seconds)
+        require_same_pool(pool, status.pool, _members_in(status))
+        if isinstance(request, StatusRequest):
+            return status
+        return await call(member, request, seconds)
 
 
 async def call(stub: object, request: Any, seconds: float) -> Any:

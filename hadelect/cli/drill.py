@@ -115,7 +115,7 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
 
 
 async def _status(pool: PoolView) -> StatusReply:
-    view: StatusReply = await send_here(pool.control_socket, StatusRequest(), ANSWER_SECONDS)
+    view: StatusReply = await send_here(pool, StatusRequest(), ANSWER_SECONDS)
     return view
 
 

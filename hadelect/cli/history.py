@@ -21,6 +21,7 @@ from hadelect.cli.client import (
     ask_member,
     credentials_of,
     entry_of,
+    require_no_other_pool,
     warn_of_hold,
 )
 from hadelect.cli.moves import Move, move_line, moves_in
@@ -77,7 +78,9 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     pool = pool_to_ask(source)
 
     async def read() -> None:
-        await warn_of_hold(pool.control_socket)
+        if not (member or whole or moves):
+            await require_no_other_pool(pool)
+        await warn_of_hold(pool)
         names = [await entry_of(pool, member)] if member else []
         if whole or moves:
             names = [entry.name for entry in pool.members + pool.witnesses]
@@ -257,7 +260,7 @@ class LocalHistory(HistorySource):
 
     def __init__(self, pool: PoolView) -> None:
         self._path = pool.state_dir / FILE
-        self._socket = pool.control_socket
+        self._pool = pool
         super().__init__(str(self._path))
 
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
@@ -270,7 +273,7 @@ class LocalHistory(HistorySource):
             return excerpt(self._path, cursor, since)
         except PermissionError:
             request = HistoryRequest(cursor=cursor, since=since)
-            asked = ask_here(self._socket, request, ANSWER_SECONDS)
+            asked = ask_here(self._pool, request, ANSWER_SECONDS)
             return await self.ask(asked, f"you may not read {self._path}, and ")
         except OSError as error:
             raise HistoryUnreadable(f"{self._path}: {error.strerror or error}") from error

@@ -163,7 +163,7 @@ async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
 
 async def _status(pool: PoolView) -> StatusReply:
     """By the member on this machine. Raises Failure."""
-    status: StatusReply = await send_here(pool.control_socket, StatusRequest(), STATUS_SECONDS)
+    status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     return status
 
 

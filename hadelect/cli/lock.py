@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from hadelect.cli.admin import operator, order
-from hadelect.cli.client import ask
+from hadelect.cli.client import ask, require_no_other_pool
 from hadelect.cli.options import ConfigSource, reason_option
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
@@ -31,6 +31,7 @@ async def create(source: ConfigSource, exported: bool, reason: str) -> CommandRe
     that the shared file system is mounted here, and that no other member runs a scheduler.
     """
     pool = pool_to_change(source)
+    await require_no_other_pool(pool)
     if pool.lock_file is None:
         return CommandReply(ok=False, text="this pool has no lock: HAD_ARBITRATION is not lock")
     if refusal := await _refusal(pool, pool.lock_file, exported=exported):

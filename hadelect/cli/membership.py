@@ -102,7 +102,7 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
     status = await _status(pool)
-    await warn_of_hold(pool.control_socket)
+    await warn_of_hold(pool)
     replies = await _ask_voters(pool, status.agreed.now)
     if _is_member(status):
         return status, replies
@@ -119,7 +119,7 @@ def _is_member(reply: StatusReply) -> bool:
 
 async def _status(pool: PoolView) -> StatusReply:
     """The status by the member on this machine. Raises Failure."""
-    status: StatusReply = await send_here(pool.control_socket, StatusRequest(), STATUS_SECONDS)
+    status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     if not status.HasField("agreed"):
         text = "the pool has had no leader yet: until then HAD_LIST in the files counts"
         if status.leader:

@@ -34,7 +34,7 @@ from hadelect.cli.options import (
 )
 from hadelect.cli.output import Exit, Failure, age
 from hadelect.cli.status import Text, console, table_of
-from hadelect.cli.targets import check_socket, pool_of
+from hadelect.cli.targets import check_socket, pool_of, require_same_pool
 from hadelect.config.errors import printable
 from hadelect.core.queries import lag_in_words
 from hadelect.pb import replication_pb2 as pb
@@ -152,7 +152,7 @@ START_SECONDS = 10
 async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
     """The replication daemon on this machine. Raises Failure."""
     pool = pool_of(source)
-    await warn_of_hold(pool.control_socket)
+    await warn_of_hold(pool)
     socket = pool.state_dir / SOCKET
     if problem := check_socket(socket):
         text = f"{problem.text}; {problem.remedy}"
@@ -163,7 +163,10 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
             )
         raise Failure(text, problem.exit_code)
     async with channel_here(socket, "the replication daemon") as channel:
-        yield StateStub(channel)
+        daemon = StateStub(channel)
+        own = await daemon.List(pb.StateRequest(), timeout=ANSWER_SECONDS)
+        require_same_pool(pool, own.pool, [own.member, *(peer.member for peer in own.peers)])
+        yield daemon
 
 
 async def _daemon_has_started(source: ConfigSource) -> None:

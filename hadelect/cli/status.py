@@ -177,7 +177,7 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
     """Both at once: a member that hangs must not cost two time limits."""
     reasons = _ask_for_reasons(pool, member)
-    reply, _ = await asyncio.gather(reasons, warn_of_hold(pool.control_socket))
+    reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
     return reply
 
 
@@ -185,7 +185,7 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
     """Raises Failure (3) if nobody answers."""
     member = await entry_of(pool, member)
     local: ExplainReply | NoAnswer
-    local = await ask_here(pool.control_socket, ExplainRequest(member=member))
+    local = await ask_here(pool, ExplainRequest(member=member))
     if isinstance(local, ExplainReply) and local.member == local.answered_by:
         return local
     # The member may still answer by TCP, where nobody needs rights on its socket.

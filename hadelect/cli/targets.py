@@ -3,7 +3,7 @@
 import errno
 import json
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
@@ -125,6 +125,42 @@ def _short_names(entry: Address) -> tuple[str, str]:
     """`cm2` and `cm2:51450` for cm2.example.org:51450."""
     host = entry.host.lower().split(".")[0]
     return host, f"{host}:{entry.port}"
+
+
+# --- Is the daemon on this machine of the pool that the configuration describes? ---
+#
+# Two configurations with the default HAD_STATE_DIR name the same sockets.
+
+
+def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
+    """Return why the daemon of pool `name` is not ours, if it has no member of our lists; else "".
+
+    One common member is enough, because a file may be older or newer than the agreed list.
+    """
+    ours = {entry.name.lower() for entry in pool.members + pool.witnesses}
+    theirs = list(dict.fromkeys(member for member in members if member))
+    if not ours or not theirs or not ours.isdisjoint(map(str.lower, theirs)):
+        return ""
+    return printable(
+        f"the daemon on this machine is of another pool, {name}: this configuration lists none of"
+        f" its members ({', '.join(theirs)})"
+    )
+
+
+def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None:
+    """Raise Failure (1) unless a daemon of pool `name` with these members may take our orders."""
+    why = other_members(pool, name, members)
+    if not why and pool.is_named and name != pool.pool:
+        why = printable(
+            f"the daemon on this machine is of another pool, {name}: this configuration has"
+            f" HAD_POOL = {pool.pool}"
+        )
+    if why:
+        raise Failure(
+            f"{why}; nothing was done: name the right file with --config, and give each pool its"
+            " own HAD_STATE_DIR and HAD_CONTROL_SOCKET",
+            Exit.REFUSED,
+        )
 
 
 # --- Does a process listen on the local socket? ---

@@ -189,6 +189,7 @@ def _view(settings: Settings) -> PoolView:
         ),
         http_address=settings.http("HAD_HTTP_ADDRESS"),
         lock_file=settings.path("HAD_LOCK_FILE") if _uses_lock(settings) else None,
+        is_named=settings.is_set("HAD_POOL"),
     )
 
 
@@ -234,10 +235,13 @@ def load_timing(path: Path) -> tuple[str, ...]:
     return tuple(f"{name}={settings.text(name)}" for name in TIMING if settings.text(name))
 
 
-def load_control_socket(path: Path | None, sets: Sequence[str]) -> Path:
-    """The control socket, for a client that lets the member check the file. Raises ConfigError."""
-    settings = _settings(path, sets, None, own_entry.this_host())
-    return settings.path("HAD_CONTROL_SOCKET") or Path("/")
+def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
+    """Return what is right in the file, for a client that lets the member judge the rest.
+
+    The member also judges a changed HAD_POOL, so only the lists say which pool is meant. Raises
+    ConfigError if the file cannot be read.
+    """
+    return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 
 
 def _settings(

@@ -204,6 +204,7 @@ class PoolView:
     runs_negotiator: bool = False  # Hadelect itself runs HTCondor's negotiator.
     http_address: tuple[str, int] | None = None  # HAD_HTTP_ADDRESS; None = off.
     lock_file: Path | None = None  # HAD_LOCK_FILE, in mode lock.
+    is_named: bool = False  # HAD_POOL is set. A client's file may leave the name out.
 
 
 @frozen_struct

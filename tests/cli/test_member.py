@@ -51,6 +51,7 @@ class Agreed:
         self.pool = pool
         self.files: dict[str, PoolProposal] = {}
         self.now = proposal(self.names[:3])
+        self.write(self.now)
         self.local = pool.member(self.status(self.names[0]))
         self.local.on_change = self.take
         self.remote: dict[str, Member] = {}
