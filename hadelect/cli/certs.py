@@ -16,7 +16,7 @@ from pathlib import Path
 import click
 
 from hadelect.cli.admin import RELOAD_SECONDS, operator
-from hadelect.cli.client import send_here
+from hadelect.cli.client import require_no_other_pool, send_here
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
 from hadelect.cli.output import Exit, Failure, print_line
@@ -70,6 +70,15 @@ class Site:
                 " `hadelect init` ran, or name the key with --ca-key"
             )
         return Authority.of(_needed(self.tls.ca), key)
+
+    def require_key_of_its_own(self, key_file: str | None) -> None:
+        """Refuse to replace a file that holds the authority's key. Raises SetupError."""
+        path = Path(key_file) if key_file else self.layout.authority_key
+        if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
+            raise SetupError(
+                f"{path} holds the authority's key, and would be replaced by this machine's new"
+                " key; copy it to another file, and name the copy with --ca-key"
+            )
 
     @property
     def conf(self) -> str:
@@ -213,6 +222,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
     with site_of(source) as site:
         authority, voters = site.authority(ca_key), site.pool.members + site.pool.witnesses
         me = own_entry_among(voters)
+        site.require_key_of_its_own(ca_key)
         identity = authority.issue(site.hosts_of(me), days)
         parcels = [
             Parcel(one.host, Purpose.MEMBER, site.conf, authority.issue(site.hosts_of(one), days))
@@ -257,13 +267,14 @@ def install(source: ConfigSource, file: str) -> None:
 
 def _install(site: Site, files: list[File]) -> None:
     """Write them, and let the daemons that run here read them. Raises SetupError, Failure."""
+    asyncio.run(require_no_other_pool(site.pool))
     write_all(files)
     print_line(f"wrote {site.tls.cert}; it ends {next(_rows('', site.tls.cert)).ends}")
     with contextlib.suppress(OSError):  # None runs.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is None:
         request = ReloadRequest(operator=operator())
-        reply = asyncio.run(send_here(site.pool.control_socket, request, RELOAD_SECONDS))
+        reply = asyncio.run(send_here(site.pool, request, RELOAD_SECONDS))
         if not reply.ok:
             text = (
                 f"the member has not taken it: {'; '.join(reply.problems)}; then `hadelect reload`"
