@@ -41,6 +41,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries import lock_trouble, standing_of
 from hadelect.core.state import Phase
 from hadelect.core.text import Topic, promise_in_words
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import (
     LOCK,
     Arbitration,
@@ -107,6 +108,11 @@ class Files:
         return None
 
 
+def granted(term: int, sent_at: int = 0) -> Vote:
+    """Without replication, taking the lock counts as a start."""
+    return Vote(Term(term), Millis(sent_at), mark=StateMark(Term(term)))
+
+
 def vote_for(term: int, sent_at: int = 0, **more: Any) -> VoteRequest:
     return VoteRequest(Term(term), Millis(sent_at), LEASE, "", more.pop("proof", None), **more)
 
@@ -118,14 +124,14 @@ def alive(name: Name, term: int, sent_at: int, lease_ms: int = LEASE) -> Alive:
 
 def held_by(name: Name, term: int) -> Files:
     files = Files()
-    assert files.ask(Lock(name, MARK[name]), vote_for(term)) == (Vote(Term(term), Millis(0)),)
+    assert files.ask(Lock(name, MARK[name]), vote_for(term)) == (granted(term),)
     return files
 
 
 def test_one_of_two_gets_the_lock():
     files = Files()
     ours, theirs = Lock(A, MARK[A]), Lock(B, MARK[B])
-    assert files.ask(ours, vote_for(64)) == (Vote(Term(64), Millis(0)),)
+    assert files.ask(ours, vote_for(64)) == (granted(64, 0),)
     (said,) = files.ask(theirs, vote_for(65))
     assert (said.refusal, said.standing.leader) == (VoteDenial.LEADER_ALIVE, A)
 
@@ -138,7 +144,7 @@ def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
     (said,) = files.ask(other, vote_for(65, 4029))
     assert said.refusal is VoteDenial.LEADER_ALIVE
     files.now = 4030
-    assert files.ask(other, vote_for(65, 4030)) == (Vote(Term(65), Millis(4030)),)
+    assert files.ask(other, vote_for(65, 4030)) == (granted(65, 4030),)
 
 
 def test_a_holder_that_comes_back_too_late_has_lost_it():
@@ -167,8 +173,8 @@ def test_the_holder_may_take_its_own_lock_again():
     """Its process tree is dead, or it would not ask."""
     files, holder = Files(), Lock(A, MARK[A])
     files.ask(holder, vote_for(64))
-    assert files.ask(holder, vote_for(64, 20)) == (Vote(Term(64), Millis(20)),)
-    assert files.ask(holder, vote_for(128, 30)) == (Vote(Term(128), Millis(30)),)
+    assert files.ask(holder, vote_for(64, 20)) == (granted(64, 20),)
+    assert files.ask(holder, vote_for(128, 30)) == (granted(128, 30),)
 
 
 def test_a_term_never_comes_back():

@@ -28,9 +28,10 @@ from hadelect.core.replica_gate import (
     lacks_daemon,
     leader_update,
     newest_heard,
+    prepare,
     too_old,
 )
-from hadelect.core.replication.events import UNKNOWN_MS, LeaderUpdate
+from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -131,20 +132,27 @@ def elected(
 def running(own: Replica, **kinds: Any) -> Member:
     """A leader whose scheduler runs on its state."""
     member, _ = elected(own, **kinds)
+    permitted(member)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     return member
 
 
 def test_a_leader_writes_above_all_that_was_written_before() -> None:
     """Mode majority: its leadership is the last, though one with a higher term was forgotten. Its
-    own term stays, and so does what it wrote under before; nonsense moves it nowhere.
+    own term stays, and so does what it wrote under before.
     """
     member = running(Replica(ready=True))
-    for known, under in ((64, 64), (65, 128), (128, 128), (129, 192), (2**40, 64)):
+    for known, under in ((64, 64), (65, 128), (128, 128), (129, 192)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
-        told = LeaderUpdate(A, Term(under), leads=True, started=True, since=member.state.since)
-        assert leader_update(RULES, member.state) == told
+        told = leader_update(RULES, member.state)
+        assert (told.term, told.mark.term) == (under, under)
         assert member.state.term == 64
+
+
+def test_a_leader_does_not_write_above_nonsense() -> None:
+    member = running(Replica(ready=True))
+    member.feed(ReplicaChanged(copy_of(5, known=version(2**40, 1))))
+    assert leader_update(RULES, member.state).term == 64
 
 
 def test_the_last_possible_term_is_not_exceeded() -> None:
@@ -227,6 +235,15 @@ def ended(member: Member, outcome: Outcome, because: str = "out of reach") -> tu
     return member.feed(CommandFinished(run.id, outcome, because))
 
 
+def stored(member: Member) -> tuple[Effect, ...]:
+    """Its own disk takes the mark. B runs an earlier release here, so nobody else is waited for."""
+    return member.feed(Persisted(member.state.record.serial))
+
+
+def permitted(member: Member) -> tuple[Effect, ...]:
+    return ended(member, DONE, "") + stored(member)
+
+
 def exits(member: Member) -> ControlleeChanged:
     return ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
 
@@ -266,13 +283,15 @@ def test_a_witness_has_no_state() -> None:
         (copy_of(4, known=version(64, 5)), None),
     ],
 )
-def test_state_that_is_current_costs_no_question(
+def test_state_that_is_current_needs_a_permit_too(
     said: Replica | None, voted: Replica | None
 ) -> None:
-    """Ready, and no voter holds or knows anything newer: the scheduler starts in that step."""
-    _, effects = elected(copy_of(5), said, voted)
-    assert of(effects, Start)
-    assert not of(effects, Run)
+    """Ready, and no voter holds or knows anything newer: the log speaks of no wait."""
+    member, effects = elected(copy_of(5), said, voted)
+    assert asked(effects).errand is PREPARE
+    assert not of(effects, Start)
+    assert "does not start yet" not in reasons(effects)
+    assert of(permitted(member), Start)
 
 
 @pytest.mark.parametrize(
@@ -282,15 +301,14 @@ def test_state_that_is_current_costs_no_question(
         (copy_of(5), copy_of(5), copy_of(6), "waits for state 64.6 from cm2:51450"),
         (copy_of(5), copy_of(4, known=version(64, 6)), None, "waits for state 64.6, here is"),
         (copy_of(5, known=version(65, 1)), copy_of(5), None, "waits for state 65.1, here is"),
-        (copy_of(5), copy_of(5, version=version(64, 5, "other")), None, "waits for state 64.5"),
         (copy_of(5, version=None, known=None), copy_of(6), None, "here is none"),
-        (copy_of(5, ready=False), copy_of(5), None, "its replication daemon is not ready"),
+        (copy_of(5, ready=False), copy_of(5), None, "its replication daemon checks the state"),
     ],
 )
 def test_a_winner_that_may_lack_something_asks_first(
     own: Replica, said: Replica, voted: Replica | None, why: str
 ) -> None:
-    """Whatever tells it so: a standing, a vote, what anybody knows of, another content, its own."""
+    """Whatever tells it so: a standing, a vote, what anybody knows of, or its own daemon."""
     member, effects = elected(own, said, voted)
     assert asked(effects).errand is PREPARE
     assert not of(effects, Start)
@@ -299,15 +317,10 @@ def test_a_winner_that_may_lack_something_asks_first(
     assert newest_heard(member.state) is not None
 
 
-def test_a_winner_whose_daemon_has_not_heard_who_led_last_asks_first() -> None:
-    """The word may take longer than the election: another led meanwhile, and may have written."""
-    last = Term(65)
-    member, effects = elected(copy_of(5), copy_of(5), led=last)
-    assert asked(effects).errand is PREPARE
-    assert led_before(member.state) == last
-    assert "its replication daemon has not heard yet who led last" in reasons(effects)
-    _, effects = elected(copy_of(5, led=last), copy_of(5), led=last)
-    assert of(effects, Start)
+def test_the_request_for_a_permit_says_who_led_last() -> None:
+    """A daemon of an earlier release knows no marks, and may not have heard of that leader."""
+    member, effects = elected(copy_of(5), copy_of(5), led=Term(65))
+    assert prepare(RULES, member.state, asked(effects)).after == 65
 
 
 def test_who_reaches_too_few_has_not_seen_the_end_of_a_leader() -> None:
@@ -351,17 +364,18 @@ def test_prepared_state_is_started_on() -> None:
     assert "its state is ready after 0.0 s: 64.6; 12 s of changes" in reasons(effects)
     hook = member.state.hooks.running
     assert hook is not None
-    assert of(member.feed(CommandFinished(hook.id, DONE)), Start)
+    assert of(member.feed(CommandFinished(hook.id, DONE)) + stored(member), Start)
 
 
 def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:
     """Once: what the daemon then gives up does not hold the start back again."""
     rules = replace(RULES, errands=(CommandKind.PRE_START,))
-    member, effects = elected(copy_of(5), rules=rules)
+    member, _ = elected(copy_of(5), rules=rules)
+    effects = permitted(member)
     member.feed(ReplicaChanged(copy_of(5, known=version(64, 6))))
     assert asked(member.feed(CommandFinished(asked(effects).id, DONE))).errand is PREPARE
     hook = asked(ended(member, DONE, "64.6 is given up"))
-    assert of(member.feed(CommandFinished(hook.id, DONE)), Start)
+    assert of(member.feed(CommandFinished(hook.id, DONE)) + stored(member), Start)
 
 
 def test_a_first_state_of_all_is_prepared_too() -> None:
@@ -369,7 +383,7 @@ def test_a_first_state_of_all_is_prepared_too() -> None:
     nothing = copy_of(1, version=None, known=None, ready=False)
     member, effects = elected(nothing)
     assert asked(effects).errand is PREPARE
-    effects = ended(member, DONE, "")
+    effects = permitted(member)
     assert of(effects, Start)
     assert "nothing kept before" in reasons(effects)
 
@@ -379,7 +393,7 @@ def test_a_preparation_that_outlasts_the_authority_starts_nothing() -> None:
     member, _ = elected(copy_of(5), copy_of(6))
     deadline = member.state.leading and member.state.leading.deadline
     member.now = Millis((deadline or 0) + 1)
-    effects = ended(member, DONE, "")
+    effects = permitted(member)
     assert not of(effects, Start)
     assert member.state.restart_at == member.now + member.rules.heartbeat_ms
 
@@ -570,6 +584,7 @@ def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
 def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     """Seed 406181: it would have started on its own files, and replaced the newer ones."""
     member, _ = elected(copy_of(5))
+    permitted(member)
     member.hear(C, Report(standing(fit=False)))
     member.hear(B, Report(standing(fit=False)))
     member.feed(replace(exits(member), exec_failed=True))
@@ -589,7 +604,7 @@ def test_a_state_that_is_heard_of_during_the_preparation_is_asked_about() -> Non
     effects = ended(member, DONE)
     assert not of(effects, Start)
     assert asked(effects).errand is PREPARE
-    assert of(ended(member, DONE), Start)
+    assert of(permitted(member), Start)
 
 
 def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:

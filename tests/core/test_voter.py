@@ -21,6 +21,7 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.queries import obstacle, reached
+from hadelect.core.versions import NO_MARK
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,
@@ -72,7 +73,7 @@ def test_a_vote_leaves_only_after_it_is_on_disk() -> None:
     (persist,) = of(told, Persist)
     assert persist.record.vote == A
     assert persist.record.promised_to == A
-    assert persist.then == (Send(A, Vote(Term(64), Millis(7))),)
+    assert persist.then == (Send(A, Vote(Term(64), Millis(7), mark=NO_MARK)),)
 
 
 def test_a_voter_grants_nobody_else_before_its_promise_ends() -> None:
@@ -123,7 +124,9 @@ def test_the_same_claim_is_granted_again() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, claim(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
-    assert of(voter.hear(A, claim(A, 64)), Send) == [Send(A, Vote(Term(64), Millis(7)))]
+    assert of(voter.hear(A, claim(A, 64)), Send) == [
+        Send(A, Vote(Term(64), Millis(7), mark=NO_MARK))
+    ]
 
 
 def test_a_claim_of_an_old_term_is_refused() -> None:
@@ -539,7 +542,9 @@ def test_a_slow_disk_answers_the_repeated_claim() -> None:
     assert voter.hear(A, claim(A, 64, 507)) == ()
     voter.feed(Persisted(persist.record.serial))
     voter.now = Millis(1000)
-    assert sent(voter.hear(A, claim(A, 64, 1007)), Vote) == [Vote(Term(64), Millis(1007))]
+    assert sent(voter.hear(A, claim(A, 64, 1007)), Vote) == [
+        Vote(Term(64), Millis(1007), mark=NO_MARK)
+    ]
     voter.now = Millis(4029)
     assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.PROMISED]
 

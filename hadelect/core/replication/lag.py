@@ -252,7 +252,10 @@ def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: M
     if advert.leads:
         source = Source.FINAL if advert.is_final else Source.LEADER
         return Claim(peer.name, line, current_at, current_at, advert.leads, source)
-    if advert.wrote and advert.wrote >= state.terms.last_start:
+    heard_of = (
+        NO_TERM if advert.highest_foreign == state.terms.unstarted else advert.highest_foreign
+    )
+    if advert.wrote and advert.wrote >= max(state.terms.last_start, heard_of):
         source = Source.FINAL if advert.is_final else Source.LAST_LEADER
         return Claim(peer.name, line, sent_at, sent_at, advert.wrote, source)
     complete_at = sent_at if advert.sure else LONG_AGO

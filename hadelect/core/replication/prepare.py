@@ -37,7 +37,7 @@ from hadelect.core.vocabulary import Millis
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
-    if not state.writes and verdict(rules, state)[0] and not newer(state.known, state.version):
+    if needs_no_work(rules, state):
         finish_prepare(rules, state, asked.id, "")
         return
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
@@ -48,6 +48,21 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     state.had = replace(state.had, preparing=preparing)
     state.sent = replace(state.sent, asks=preparing.ask)
     state.job = replace(state.job, again_at=state.now)
+
+
+def needs_no_work(rules: ReplicationRules, state: State) -> bool:
+    """Return whether a first start can be permitted at once, without asking the peers.
+
+    A peer that no longer leads, but has not compared its files yet, may still find last writes in
+    them. That takes a moment, so the start waits for it.
+    """
+    if state.writes or newer(state.known, state.version) or not verdict(rules, state)[0]:
+        return False
+    last_leader = rules.leader_of(state.terms.last_start)
+    return not any(
+        peer.name == last_leader and peer.advert and not (peer.advert.sure or peer.advert.leads)
+        for peer, _ in lines.reachable(rules, state)
+    )
 
 
 def continue_prepare(rules: ReplicationRules, state: Draft) -> None:

@@ -296,10 +296,27 @@ def test_who_writes_to_a_copy_for_ever_fills_no_disk() -> None:
         pool.daemons[C].write(number)
         pool.run()
     assert len(pool.disks[C].asides) == 3
-    assert "somebody writes to STATE_FILE" in pool.daemons[C].replica.problem
+    assert "somebody keeps writing to STATE_FILE" in pool.daemons[C].replica.hindrance
     assert not pool.daemons[C].replica.ready
     pool.wait(21_000)
     assert pool.live(C) == [1]
+
+
+def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> None:
+    """It has stopped repairing its files, but it is not unfit: nobody else may be left."""
+    pool = leading()
+    for number in range(10, 20):
+        pool.daemons[C].write(number)
+        pool.run()
+    pool.write(A, 2)
+    pool.wait(1_000)
+    assert pool.daemons[C].replica.problem == ""
+    pool.end()
+    pool.stop(A)
+    pool.stop(B)
+    pool.lead(C, term(2, C))
+    assert pool.live(C) == [1, 2]
+    assert 19 in pool.disks[C].asides[-1]
 
 
 def test_a_copy_that_is_deleted_again_and_again_comes_back() -> None:

@@ -106,13 +106,16 @@ def test_a_peer_that_says_nothing_is_not_waited_for_long() -> None:
     pool.wait(6_000)
     pool.vote_embargoed.add(C)
     pool.tell(B, SECOND, started=False)
+    pool.daemons[B].feed(events.Changed(settled=True))  # A copy that is ready asks nobody.
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
     assert not pool.answer(B, 1)
     pool.wait(2_000)
     assert pool.answer(B, 1)
     pool.wait(4_000)
+    pool.daemons[B].feed(events.Changed(settled=True))
     pool.daemons[B].feed(events.Prepare(2, SECOND))  # Silent for so long, it is not asked any more.
+    pool.run()
     assert pool.answer(B, 2)
 
 
@@ -336,7 +339,7 @@ def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
         pool.tell(None, FIRST)
         ok, because = answered(pool, B, 1)
         assert not ok
-        assert "what cm1 wrote when it led last is in no version yet, here is no copy" in because
+        assert "cm1 has run a scheduler on the pool's state, and here is no copy" in because
         if accepted:
             pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
         else:
