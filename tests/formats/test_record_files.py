@@ -13,6 +13,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime import store
 from hadelect.runtime.memory import FORMAT, Memory, Voters
@@ -51,6 +52,8 @@ AGREED = replace(
 )
 ASKED = replace(CHANGING, now=replace(NEW, hold=replace(HOLD, asked_at=Millis(345_678))))
 TIMED = replace(AGREED, config=ASKED, held_until=Millis(9_000_000), hold_expired=True)
+MARK = StateMark(Term(64), 1, "0123456789abcdef")
+MARKED = replace(TIMED, mode="majority", mark=MARK, planned_end=Term(64))
 REMEDY = r"was written by a newer hadelect \(format 99\): install the release that wrote it"
 
 
@@ -103,8 +106,8 @@ def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=REMEDY):
         opened(tmp_path)
     assert path.read_bytes() == content
-    changed("election.record-4", path, format=99, readable_by=3, new="word")
-    assert opened(tmp_path).found.record == replace(TIMED, mode="majority")
+    changed("election.record-5", path, format=99, readable_by=3, new="word")
+    assert opened(tmp_path).found.record == MARKED
 
 
 @pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
@@ -121,6 +124,21 @@ def test_a_sample_with_the_mode_opens_whole(tmp_path):
     shutil.copy(HERE / "election.record-4", tmp_path / store.FILE)
     assert opened(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
     assert body_of(HERE / "election.record-4")["readable_by"] == 3
+
+
+def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
+    """0.2.0 and 0.3.0 can read it, too."""
+    shutil.copy(HERE / "election.record-5", tmp_path / store.FILE)
+    assert opened(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
+    assert body_of(HERE / "election.record-5")["readable_by"] == 3
+
+
+@pytest.mark.parametrize("mark", [[64, 0], [-1, 0, ""], [64, 0, "../x"], "64"])
+def test_a_record_with_a_wrong_mark_is_damaged(tmp_path, mark):
+    record = body_of(HERE / "election.record-5")["record"] | {"mark": mark}
+    changed("election.record-5", tmp_path / store.FILE, record=record)
+    with pytest.raises(StoreError, match=r"is damaged .*mark is"):
+        opened(tmp_path)
 
 
 def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import Break, BreakCause, TermEnd
+from hadelect.core.versions import Break, BreakCause, Origin, TermEnd
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files.catalog import FORMAT, Catalog
 from hadelect.replication.files.disk import StoreError
@@ -89,7 +89,7 @@ def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
     the next number, migrate from the last, and add a sample (README.md).
     """
     Catalog(tmp_path / "new.sqlite", []).close()
-    kept = unpack("catalog-3-break.tar.gz", tmp_path)
+    kept = unpack("catalog-3-origin.tar.gz", tmp_path)
 
     def tables(path: Path) -> tuple[int, set[str]]:
         with closing(sqlite3.connect(path)) as db:
@@ -193,6 +193,14 @@ def test_a_sample_of_the_note_with_the_lag_is_read(tmp_path: Path) -> None:
     assert note.lag.confirmed.at - match.copied_until == 1000
 
 
+def test_a_sample_of_the_note_after_a_planned_stop_is_read(tmp_path: Path) -> None:
+    written = json.loads((HERE / "replication.note-1-final").read_text())
+    (tmp_path / "replication.note").write_text(json.dumps({**written, "at_ms": 0, "boot": ""}))
+    with closing(NoteFile(tmp_path, no_trouble)) as notes:
+        note = notes.read()
+    assert (note.planned_end, note.lag.left.term, note.lag.left.is_final) == (1, 64, True)
+
+
 def test_a_sample_of_the_provenance_is_read(tmp_path: Path) -> None:
     """The directory that it names is not on this machine."""
     (tmp_path / "replication").mkdir()
@@ -222,6 +230,14 @@ def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
         assert member.queue.read_text() == "job 1\n"
 
 
+def test_a_sample_of_a_catalog_with_the_id_of_its_state_opens_whole(tmp_path: Path) -> None:
+    member = Member(unpack("catalog-3-origin.tar.gz", tmp_path))
+    with closing(member.store) as store:
+        origins = [one.line.origin for one in store.versions()]
+        assert origins == [Origin("0123456789abcdef", Term(1)), None]
+        assert not store.look().dirty
+
+
 OPEN_CATALOG = """
 import pathlib, sys
 from hadelect.replication import catalog
@@ -231,9 +247,9 @@ print(*(one.line.version for one in opened.versions()))
 """
 
 
-@pytest.mark.parametrize("release", [RELEASED, "2f9b5c0"])
+@pytest.mark.parametrize("release", [RELEASED, "2f9b5c0", "cf9464f"])
 def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> None:
-    """So the number stays, although the table of versions has one more column."""
+    """So the number stays, although the table of versions has more columns."""
     old, member = unpacked(release, tmp_path / "released"), Member(tmp_path / "member")
     with closing(member.store) as store:
         member.queue.write_text("job 1\n")

@@ -62,8 +62,8 @@ PROMISES = (
     Mutant(
         "votes before its vote is durable",
         "core/lease.py",
-        "vote=sender), vote)\n",
-        "vote=sender))\n    state.do(vote)\n",
+        "state.persist(record, vote)\n",
+        "state.persist(record)\n    state.do(vote)\n",
         "killed between the two it votes again, for another",
         test("core/test_voter.py::test_a_vote_leaves_only_after_it_is_on_disk"),
     ),

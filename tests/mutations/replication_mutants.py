@@ -6,6 +6,76 @@ POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_
 
 REPLICATION = (
     Mutant(
+        "the scheduler starts before the voters have its mark",
+        "core/replica_gate.py",
+        " and marks.is_stored(rules, state):",
+        ":",
+        "the next winner does not know of that start, and loses its writes without a word",
+        test(
+            "core/test_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
+        ),
+    ),
+    Mutant(
+        "a mark counts before it is on the voter's disk",
+        "core/marks.py",
+        " and standing.mark_is_stored",
+        "",
+        "a power cut of that voter makes the pool forget a start",
+        test(
+            "core/test_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
+        ),
+    ),
+    Mutant(
+        "marks are trusted beside a voter that stores none",
+        "core/marks.py",
+        "peer.standing is None or peer.standing.mark is not None",
+        "True",
+        "a start of a mixed pool is taken for an election without a start",
+        test(
+            "core/test_marks.py::test_beside_a_voter_of_an_earlier_release_every_leadership_counts"
+        ),
+    ),
+    Mutant(
+        "a member without a copy starts on nothing",
+        "core/replication/verdict.py",
+        "not terms.foreign_term(state) or was_unreplicated",
+        "True",
+        "the empty state replaces the queue on all members",
+        test(
+            "core/replication/test_state_mark.py::test_a_member_that_never_had_a_copy_does_not_start_by_itself"
+        ),
+    ),
+    Mutant(
+        "a copy of another state passes for the pool's",
+        "core/versions.py",
+        "origin.state_id == mark.state_id or origin.replaces >= mark.term",
+        "True",
+        "the scheduler starts on a state that has nothing of the queue",
+        test(
+            "core/replication/test_state_mark.py::test_a_copy_of_another_state_needs_consent_however_young_it_is"
+        ),
+    ),
+    Mutant(
+        "a final version is current though nobody knows who led since",
+        "core/replication/lag.py",
+        "state.had.update.is_certain and left.term ==",
+        "left.term ==",
+        "a member that was off starts on an old state, and says that nothing is lost",
+        test(
+            "core/replication/test_state_mark.py::test_the_last_version_of_a_planned_stop_stays_current_across_reboots"
+        ),
+    ),
+    Mutant(
+        "the last writes of a planned move are a leftover",
+        "core/replication/work.py",
+        " or not is_planned:",
+        " or True:",
+        "acknowledged jobs are gone, and `status` is OK",
+        test(
+            "core/replication/test_state_mark.py::test_writes_that_a_planned_stop_left_behind_raise_an_alarm"
+        ),
+    ),
+    Mutant(
         "a copy of what was there before is used",
         "replication/store/snapshot.py",
         "        if self.early_copies is not None:\n            self.early_copies.drop(spot)\n",
@@ -95,20 +165,16 @@ REPLICATION = (
     Mutant(
         "a report on the copy counts, whenever it was made",
         "core/replica_gate.py",
-        "mine.ready and mine.led >= leading.after and ",
-        "mine.ready and ",
+        "leading.permit is Permit.GIVEN and mine.ready",
+        "mine.ready",
         "who takes over from a leader of milliseconds starts without what that one wrote",
-        test(
-            "core/test_replica_gate.py::test_a_winner_whose_daemon_has_not_heard_who_led_last_asks_first"
-        ),
+        test("core/test_replica_gate.py::test_state_that_is_current_needs_a_permit_too"),
     ),
     Mutant(
         "whoever led last says all, though its files were lost",
         "core/replication/provenance.py",
-        "        lose_own_writes(state)\n    else:\n"
-        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n",
-        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n    else:\n"
-        "        state.provenance = Provenance(record.term, Phase.REPLACED)\n",
+        "Provenance(gap=BreakCause.VANISHED)",
+        "Provenance(record.term, Phase.REPLACED)",
         "a copy that came back is taken for all that was ever written",
         test(
             "core/replication/test_provenance.py"
@@ -136,8 +202,8 @@ REPLICATION = (
     Mutant(
         "a place is given twice",
         "core/versions.py",
-        "    sequence = last.sequence + 1 if term == last.term else 1\n",
-        "    sequence = last.sequence if term == last.term else 1\n",
+        "line.version.sequence + 1 if",
+        "line.version.sequence if",
         "two contents have one name: who has the older one believes that it has the newer",
         test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
@@ -229,8 +295,8 @@ REPLICATION = (
     Mutant(
         "a member that missed a fork leads, and the lag ignores it",
         "core/replication/terms.py",
-        "        return\n    note_leader(rules, state, term)\n",
-        "        return\n",
+        "    if term > state.lag.match(leader).led:\n",
+        "    if False:\n",
         "a start loses more than the lag said",
         test(
             "core/replication/test_lag.py"
@@ -249,9 +315,9 @@ REPLICATION = (
     ),
     Mutant(
         "what others have now of an old leadership, all who led since had",
-        "core/replication/lag.py",
-        "    believed = record.vouched.term >= state.terms.highest_foreign\n",
-        "    believed = True\n",
+        "core/replication/hearsay.py",
+        " and vouched.term >= state.terms.last_start",
+        "",
         "its leader starts again, and loses more than was said",
         test(
             "core/replication/test_lag.py"
@@ -269,16 +335,16 @@ REPLICATION = (
     Mutant(
         "the start after a pause asks nobody",
         "core/controllee.py",
-        "replace(state.leading, must_prepare=True), state.now\n",
+        "replace(state.leading, permit=Permit.NONE), state.now\n",
         "state.leading, state.now\n",
         "a backup that was copied in passes for the scheduler's writes, and nothing is saved",
         test("core/test_replica_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
     ),
     Mutant(
         "the start after a backoff asks nobody",
-        "core/replica_gate.py",
-        "    if leading.backs_off:\n        return False\n",
-        "",
+        "core/commands.py",
+        "    if wait_ms and leading.permit is Permit.GIVEN:\n",
+        "    if False:\n",
         "a backup that was copied in between two crashes passes for the scheduler's writes",
         test("core/test_replica_gate.py::test_a_start_after_a_backoff_asks_the_daemon"),
     ),
@@ -293,8 +359,8 @@ REPLICATION = (
     Mutant(
         "an answer about less counts for all that HAD has heard",
         "core/replica_gate.py",
-        "    if heard_of_newer(rules, state):\n",
-        "    if False:\n",
+        "considered = newest([leading.considered, mine.known])",
+        "considered = newest([newest_heard(state), mine.known])",
         "a member without a copy starts on nothing, beside one that has the state",
         test(
             "core/test_replica_gate.py"
@@ -311,8 +377,8 @@ REPLICATION = (
     ),
     Mutant(
         "a start is not checked again after its hook",
-        "core/controllee.py",
-        "    elif replica_gate.heard_of_newer(rules, state):\n",
+        "core/replica_gate.py",
+        "    elif heard_of_newer(state):\n",
         "    elif False:\n",
         "the scheduler starts without a state that has come within reach",
         test(
@@ -323,8 +389,8 @@ REPLICATION = (
     Mutant(
         "who led before says that nothing is missing",
         "core/replication/lag.py",
-        "    if advert.wrote and not led_after(state, advert):",
-        "    if advert.wrote:",
+        " and advert.wrote >= max(state.terms.last_start, heard_of):",
+        ":",
         "what a later leader wrote, and no version has, is lost unsaid",
         test(
             "core/replication/test_lag.py"

@@ -14,6 +14,7 @@ from hadelect.core.events import Event, PeerRefused, Received
 from hadelect.core.frozen import replace
 from hadelect.core.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
+from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort, id_in
 
@@ -62,6 +63,41 @@ def test_members_share_one_lock_and_one_of_them_gets_it(member: Callable[[str], 
     assert one.carry_out(Rename(free, held(free, B)))
     assert not other.carry_out(Rename(free, held(free, A)))
     assert other.carry_out(FindClaim()) == held(free, B)
+
+
+STARTED = StateMark(Term(64), 0, "0123456789abcdef")
+
+
+def test_the_state_mark_is_one_file_that_every_member_sees(member, tmp_path):
+    one, other = member("one"), member("other")
+    free = one.carry_out(FindClaim())
+    taken = replace(held(free, A), marked_by=Term(64))
+    started = replace(held(taken, A), mark=STARTED)
+    assert one.carry_out(Rename(free, taken))
+    assert one.carry_out(Rename(taken, started))
+    assert not other.carry_out(Rename(taken, replace(held(taken, B), marked_by=Term(65))))
+    assert other.carry_out(FindClaim()) == started
+    assert len(list((tmp_path / "had.lock.d").glob("mark-*"))) == 1
+
+
+def test_a_member_that_lost_the_race_for_the_lock_hides_no_mark(member, tmp_path):
+    """It has renamed the mark's file, but the holder has renewed the lock just before."""
+    holder, rival = member("holder"), member("rival")
+    free = holder.carry_out(FindClaim())
+    taken = replace(held(free, A), marked_by=Term(64))
+    renewed = held(taken, A)
+    assert holder.carry_out(Rename(free, taken))
+    assert holder.carry_out(Rename(taken, renewed))
+    assert not rival.carry_out(Rename(taken, replace(held(taken, B), marked_by=Term(65))))
+    assert holder.carry_out(Rename(renewed, replace(held(renewed, A), mark=STARTED)))
+    assert rival.carry_out(FindClaim()).last_start == STARTED
+    assert len(list((tmp_path / "had.lock.d").glob("mark-*"))) == 1
+
+
+def test_a_stored_lock_with_a_state_mark_opens(member, tmp_path):
+    shutil.copytree(SAMPLES / "lock-2-mark", tmp_path / "had.lock.d")
+    claim = member("one").carry_out(FindClaim())
+    assert (claim.holder, claim.mark, claim.marked_by) == (A, STARTED, 64)
 
 
 @pytest.mark.parametrize("sample", ["lock-1", "lock-2"])
@@ -191,7 +227,7 @@ async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> 
     files = member("one")
     port = LockPort(Lock(A, 7), files, heard.put_nowait)
     port.send(VoteRequest(Term(64), Millis(7), Millis(3000), "", None))
-    assert await heard.get() == Received(LOCK, Vote(Term(64), Millis(7)))
+    assert await heard.get() == Received(LOCK, Vote(Term(64), Millis(7), mark=StateMark(Term(64))))
     files.directory.rename(files.directory.with_name("away"))
     port.send(VoteRequest(Term(128), Millis(8), Millis(3000), "", None))
     failed = await heard.get()

@@ -159,6 +159,7 @@ async def test_an_errand_ends_as_the_daemon_says(
         asked = (await daemon.hears("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
         told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
+        told.mark.term = 64
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
@@ -351,10 +352,14 @@ def test_who_is_told_of() -> None:
     state: State = boot(RULES, None, same_boot=True, now=Millis(0)).state
     followed = replace(state, role=Role.PASSIVE, leader=Name(B), term=Term(65))
     heard = replace(followed, patience_until=Millis(state.now + 1))
-    assert put_leader_update(leader_update(RULES, heard)) == pb.Told(leader=B, term=65)
+    assert put_leader_update(leader_update(RULES, heard)) == pb.Told(
+        leader=B, term=65, mark=pb.StateMark()
+    )
     silent = replace(followed, patience_until=Millis(state.now))
     assert put_leader_update(leader_update(RULES, silent)) == pb.Told(
-        leader=B, term=65
+        leader=B, term=65, mark=pb.StateMark()
     )  # We may be cut off.
     among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
-    assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(term=65)
+    assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(
+        term=65, mark=pb.StateMark()
+    )

@@ -103,7 +103,8 @@ class ReplicationByScript(Replication):
         elif run.errand is CommandKind.COMPARE_STATE:
             daemon.later(WORD_MS, self._answer, daemon, run, (Outcome.DONE, ""))
         else:
-            daemon.later(FETCH_MS, self._fetch, daemon, run)
+            lacks = newer(newest(other.held for other in self._others()), self.held)
+            daemon.later(FETCH_MS if lacks else WORD_MS, self._fetch, daemon, run)
 
     def cancel(self, number: int) -> None:
         if self._asked.pop(number, None):

@@ -1,0 +1,194 @@
+"""A winner compares its copy with the mark of the voters, and the lag follows from that mark."""
+
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import events
+from hadelect.core.replication.effects import Concern
+from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.versions import NO_MARK, Lineage, Origin, StateMark, Version, is_state_id
+from hadelect.core.vocabulary import NO_TERM
+from tests.core.replication.policies import A, B, C, Pool, term
+from tests.core.replication.test_lag import lag
+
+ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
+FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
+MARKED = StateMark(FIRST, 0, ID)
+HOUR_MS = 3_600_000
+
+
+def tell(pool, leader, number, mark, **changes) -> None:
+    """All HADs run this release, and know that leader and that mark."""
+    for name, daemon in pool.daemons.items():
+        leads = name == leader
+        update = events.LeaderUpdate(leader, number, leads, leads, mark=mark, is_certain=True)
+        daemon.feed(replace(update, **changes))
+    pool.run()
+
+
+def asks(pool, name, number, mark, *, certain=True):
+    """The answer that a winner gets."""
+    tell(pool, name, number, mark, started=False, is_certain=certain)
+    pool.serial += 1
+    pool.daemons[name].feed(events.Prepare(pool.serial, number, None, mark.term))
+    pool.wait(6_000)
+    return pool.answer(name)
+
+
+def running(*names) -> Pool:
+    """cm1 leads and has written job 1; these daemons run."""
+    pool = Pool()
+    pool.start(*(names or pool.names))
+    assert asks(pool, A, FIRST, NO_MARK).ok
+    pool.running.add(A)
+    tell(pool, A, FIRST, MARKED)
+    pool.write(A, 1)
+    pool.wait(2_000)
+    return pool
+
+
+def test_every_copy_has_the_id_of_the_mark() -> None:
+    pool = running()
+    assert {daemon.replica.state_id for daemon in pool.daemons.values()} == {ID}
+
+
+def test_a_ready_copy_gets_its_permit_in_the_same_step_and_after_the_report() -> None:
+    pool = running()
+    pool.reboot(A)
+    tell(pool, B, SECOND, MARKED, started=False)
+    pool.daemons[B].feed(events.Prepare(7, SECOND, None, FIRST))
+    assert pool.answer(B, 7).ok
+
+
+@pytest.mark.parametrize("certain", [True, False])
+@pytest.mark.parametrize("mark", [MARKED, StateMark(FIRST)])
+def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) -> None:
+    pool = running(A)
+    pool.reboot(A)
+    pool.start(B)
+    refusal = asks(pool, B, SECOND, mark, certain=certain)
+    assert not refusal.ok
+    assert "cm1 has run a scheduler on the pool's state, and here is no copy" in refusal.because
+    assert "bring cm1 back" in refusal.because
+    pool.daemons[B].feed(events.Accept(5, "cm1 has burnt (ann)", loss=True))
+    assert asks(pool, B, SECOND, mark, certain=certain).ok
+
+
+@pytest.mark.parametrize(("state_id", "starts"), [("", True), (ID, False)])
+def test_the_last_leader_may_start_on_files_that_were_never_replicated(state_id, starts) -> None:
+    """Replication was switched on just now. If the mark has an id, its store was lost instead."""
+    pool = Pool()
+    pool.disks[A].put(frozenset({1}), pool.now)
+    pool.start()
+    assert not asks(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
+    assert asks(pool, A, term(3, A), StateMark(FIRST, 0, state_id)).ok is starts
+
+
+def test_a_copy_of_another_state_needs_consent_however_young_it_is() -> None:
+    pool = running()
+    pool.reboot(A)
+    refusal = asks(pool, B, SECOND, StateMark(FIRST, 1, OTHER_ID))
+    assert not refusal.ok
+    assert "on another state than" in refusal.because
+    assert lag(pool, C) == UNKNOWN_MS
+    assert "belongs to another state" in pool.daemons[C].replica.problem
+
+
+def stopped() -> Pool:
+    """cm1 has handed its last writes over, and nobody leads."""
+    pool = running()
+    assert pool.flush(A, FIRST, B).ok
+    tell(pool, None, FIRST, MARKED)
+    return pool
+
+
+def test_a_restored_state_has_a_new_id_and_replaces_the_marked_one() -> None:
+    pool = stopped()
+    assert pool.restore(B, pool.disks[B].held.version).ok
+    pool.wait(1_000)
+    (state_id,) = {daemon.replica.state_id for daemon in pool.daemons.values()}
+    assert is_state_id(state_id)
+    assert state_id not in {"", ID}
+    assert asks(pool, C, THIRD, MARKED).ok
+
+
+def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consent() -> None:
+    """Its term is the higher one all the same."""
+    pool = Pool()
+    pool.disks[C].put(frozenset({9}), pool.now)
+    pool.start(C)
+    pool.wait(6_000)
+    assert pool.restore(C, None).ok
+    assert not asks(pool, C, THIRD, StateMark(term(0, B), 0, ID)).ok
+
+
+@pytest.mark.parametrize(("certain", "starts"), [(True, True), (False, False)])
+def test_the_last_version_of_a_planned_stop_stays_current_across_reboots(certain, starts) -> None:
+    """But only the voters can say that nobody has started meanwhile."""
+    pool = stopped()
+    for name in (A, C):
+        pool.reboot(name)
+    pool.reboot(B, off_ms=HOUR_MS)
+    pool.start(B)
+    assert asks(pool, B, SECOND, MARKED, certain=certain).ok is starts
+
+
+def test_a_later_start_ends_that() -> None:
+    pool = stopped()
+    for name in (A, C):
+        pool.reboot(name)
+    pool.reboot(B, off_ms=HOUR_MS)
+    pool.start(B)
+    assert not asks(pool, B, term(4, B), StateMark(THIRD, 0, ID)).ok
+
+
+@pytest.mark.parametrize("certain", [True, False])
+def test_what_another_standby_passes_on_counts_only_without_a_certain_mark(certain) -> None:
+    pool = running()
+    tell(pool, A, FIRST, MARKED, is_certain=certain)
+    pool.cut(A, C)
+    pool.write(A, 2)
+    pool.wait(20_000)
+    assert pool.live(C) == [1, 2]
+    assert (lag(pool, C) >= 20_000) is certain
+
+
+def test_our_own_mark_does_not_count_while_we_know_that_nothing_was_started() -> None:
+    pool = running()
+    pool.reboot(A)
+    assert asks(pool, B, SECOND, MARKED).ok
+    before = lag(pool, B)
+    tell(pool, B, SECOND, StateMark(SECOND, 0, ID), started=False)
+    tell(pool, None, SECOND, StateMark(SECOND, 0, ID))
+    pool.wait(10_000)
+    assert lag(pool, B) == before
+
+
+@pytest.mark.parametrize("is_taken", [True, False])
+@pytest.mark.parametrize(("end", "concern"), [(FIRST, Concern.ALARM), (NO_TERM, Concern.LEFTOVER)])
+def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_taken) -> None:
+    """However few they are, and although the old leader's daemon is restarted before it knows."""
+    pool = running()
+    pool.wait(12_000)  # Its note says by now how much the others have.
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.daemons[A].write(2, seen=is_taken)
+    pool.running.discard(A)
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, mark=MARKED, planned_end=end))
+    pool.run(work=is_taken)
+    pool.reboot(A)
+    assert asks(pool, B, SECOND, MARKED).ok
+    pool.running.add(B)
+    tell(pool, B, SECOND, StateMark(SECOND, 0, ID))
+    pool.start(A)
+    pool.wait(7_000)
+    assert pool.saved(A) == [([1, 2], concern)]
+
+
+def test_a_line_that_an_earlier_release_passed_on_is_still_ours() -> None:
+    pool = running()
+    held = pool.disks[B].held
+    assert held.origin == Origin(ID)
+    bare = Lineage(Version(*held.version.place, held.version.digest), held.ends, held.store)
+    pool.daemons[B].feed(events.Heard(C, events.Advert(bare)))
+    assert pool.daemons[B].state.peer(C).advert.line == held

@@ -1,0 +1,277 @@
+"""The voters remember who has started a scheduler, and on which state."""
+
+import pytest
+
+from hadelect.core import marks
+from hadelect.core.effects import Persist, Record, Start
+from hadelect.core.events import CommandFinished, Handover, Persisted, ReplicaChanged
+from hadelect.core.explain import explain
+from hadelect.core.frozen import replace
+from hadelect.core.lock import Claim, Lock
+from hadelect.core.messages import Alive, Report, Vote, VoteRequest
+from hadelect.core.replica_gate import leader_update
+from hadelect.core.versions import NO_MARK, Replica, StateMark
+from hadelect.core.vocabulary import Arbitration, Millis, PoolConfig, PoolSettings, Role, Term
+from tests.core.member import (
+    CLEAN,
+    A,
+    B,
+    C,
+    Member,
+    ack,
+    leader_of,
+    of,
+    rules_of,
+    say_alive,
+    sent,
+    standing,
+)
+from tests.core.test_lock import MARK, Files, vote_for
+from tests.core.test_replica_gate import (
+    DONE,
+    RULES,
+    UNKNOWN,
+    copy_of,
+    dead,
+    elected,
+    ended,
+    exits,
+    leaving,
+    permitted,
+    running,
+    stored,
+)
+
+ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
+NONE_RULES = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
+
+
+def mark(term: int, state_id: str = ID, number: int = 0) -> StateMark:
+    return StateMark(Term(term), number, state_id)
+
+
+def last_start(member: Member) -> StateMark:
+    return marks.last_start(member.rules, member.state)
+
+
+def waiting_for_voters(own: Replica | None = None) -> Member:
+    """A leader with a permit, whose voters all run this release."""
+    member, _ = elected(own or copy_of(5, state_id=ID))
+    for peer in (B, C):
+        ack(member, peer, mark=NO_MARK, mark_is_stored=True)
+    effects = ended(member, DONE, "")
+    assert {alive.standing.mark for alive in sent(effects, Alive)} == {member.state.record.mark}
+    assert not of(effects + stored(member), Start)
+    return member
+
+
+# --- the leader ---
+
+
+def test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark() -> None:
+    member = waiting_for_voters()
+    own = mark(member.state.term)
+    assert member.state.record.mark == own
+    assert not of(ack(member, B, mark=own, mark_is_stored=False), Start)
+    assert not of(ack(member, B, mark=mark(1), mark_is_stored=True), Start)
+    assert of(ack(member, B, mark=own, mark_is_stored=True), Start)
+
+
+def test_our_own_disk_counts_only_when_it_has_the_mark() -> None:
+    member, _ = elected(copy_of(5, state_id=ID))
+    ack(member, B, mark=NO_MARK)
+    ended(member, DONE, "")
+    assert not of(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
+    assert of(stored(member), Start)
+
+
+def test_explain_says_that_the_voters_are_waited_for() -> None:
+    member = waiting_for_voters()
+    assert "the voters have not stored its start yet" in str(
+        explain(member.rules, member.state, member.now)
+    )
+
+
+def test_a_leader_that_resigns_does_not_start_when_the_voters_answer() -> None:
+    member = waiting_for_voters()
+    member.feed(Handover(1, B, "an upgrade", force=True))
+    assert not of(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
+
+
+def test_mode_none_waits_for_no_disk() -> None:
+    member, _ = elected(copy_of(5, state_id=ID), rules=NONE_RULES)
+    assert of(ended(member, DONE, ""), Start)
+    assert member.state.record.mark == mark(member.state.term)
+
+
+def test_a_new_state_gets_an_id_and_a_copy_without_one_gets_the_pools() -> None:
+    """An earlier release has written or passed on that copy."""
+    for own, is_pools in ((Replica(ready=True), False), (copy_of(5), True)):
+        member, _ = elected(own)
+        ack(member, B, mark=mark(1))
+        ended(member, DONE, "")
+        assert len(member.state.record.mark.state_id) == len(ID)
+        assert (member.state.record.mark.state_id == ID) is is_pools
+
+
+def test_a_restored_state_is_marked_at_once() -> None:
+    member = running(copy_of(5, state_id=ID))
+    effects = member.feed(ReplicaChanged(copy_of(6, state_id=OTHER_ID)))
+    restored = mark(member.state.term, OTHER_ID, number=1)
+    assert [write.record.mark for write in of(effects, Persist)] == [restored]
+    assert sent(effects, Alive, B)[0].standing.mark == restored
+
+
+def test_a_leader_that_replicates_nothing_marks_its_election() -> None:
+    """If replication is switched on later, the next winner knows where the state is."""
+    member = leader_of(rules_of(), B)
+    assert member.state.record.mark == StateMark(member.state.term)
+
+
+def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None:
+    """The scheduler has crashed twice, and the daemon is killed while the backoff ends."""
+    member = running(copy_of(5))
+    for _ in range(2):
+        member.feed(exits(member))
+        member.wait(member.state.restart_at - member.now + 1)
+    run = member.state.gate.run
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    for peer in (B, C):
+        member.hear(peer, Report(standing(fit=False)))
+    member.feed(CommandFinished(run.id, UNKNOWN, "no answer"))
+    member.state = replace(member.state, gate=replace(member.state.gate, retry_at=member.now))
+    assert of(member.wait(1), Start)
+
+
+def test_a_planned_stop_is_written_down() -> None:
+    member = leaving()
+    member.feed(dead(member))
+    assert leader_update(RULES, member.state).planned_end == member.state.term
+
+
+def test_a_stop_that_nobody_planned_is_not() -> None:
+    member, _ = elected(copy_of(5))
+    permitted(member)
+    member.feed(dead(member))
+    assert member.state.gate.flushed
+    assert leader_update(RULES, member.state).planned_end == 0
+
+
+# --- the voter ---
+
+
+def test_a_follower_reports_the_mark_once_it_is_on_its_disk() -> None:
+    member = Member(RULES)
+    member.hear(B, say_alive(B, 65, mark=NO_MARK))
+    member.feed(Persisted(member.state.record.serial))
+    assert member.state.record.mark == NO_MARK
+    assert not sent(member.hear(B, say_alive(B, 65, mark=mark(65))), Report)
+    (report,) = sent(stored(member), Report, B)
+    assert (report.standing.mark, report.standing.mark_is_stored) == (mark(65), True)
+    assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+
+
+def test_a_leader_of_an_earlier_release_counts_as_started() -> None:
+    member = Member(RULES)
+    member.follow(B, 65)
+    assert member.state.record.mark == StateMark(Term(65))
+
+
+def test_a_vote_carries_the_newest_mark_that_the_voter_has_heard_of() -> None:
+    """It may have lost its own record. Nonsense is not passed on."""
+    voter = Member(replace(rules_of(C), replicates=True))
+    voter.hear(B, Report(standing(mark=mark(65))))
+    voter.hear(A, Report(standing(mark=mark(2**40))))
+    effects = voter.hear(A, VoteRequest(Term(128), Millis(7), Millis(3000), "ab" * 32, None))
+    assert [vote.mark for vote in sent(effects, Vote)] == [mark(65)]
+    assert voter.state.record.mark == mark(65)
+
+
+def test_a_winner_learns_the_mark_from_a_vote() -> None:
+    member = Member(RULES)
+    member.hear(B, Report(standing(mark=NO_MARK)))
+    member.hear(B, Vote(Term(64), Millis(0), mark=mark(1)))
+    assert last_start(member) == mark(1)
+
+
+@pytest.mark.parametrize(
+    ("rules", "found", "expected", "planned_end"),
+    [
+        (RULES, Record(led=Term(65), clean=True), StateMark(Term(65)), 0),
+        (RULES, Record(led=Term(64), clean=True), StateMark(Term(64)), 64),
+        (RULES, Record(led=Term(64)), StateMark(Term(64)), 0),
+        (RULES, Record(led=Term(64), mark=mark(1)), mark(1), 0),
+        (NONE_RULES, Record(led=Term(64), mark=mark(1)), StateMark(Term(64)), 0),
+        (NONE_RULES, Record(led=Term(64), mark=mark(1), clean=True), mark(1), 0),
+    ],
+)
+def test_a_start_that_may_be_missing_in_the_record_is_presumed(rules, found, expected, planned_end):
+    """After an upgrade; and after a crash of a leader that had not waited for its disk."""
+    record = Member(rules, found).state.record
+    assert (record.mark, record.planned_end) == (expected, planned_end)
+
+
+# --- who started last ---
+
+
+def knowing(rules=RULES, **record) -> Member:
+    """It knows that cm3 started in term 2, and that cm2 was elected for term 65."""
+    return Member(rules, replace(CLEAN, **{"led": Term(65), "mark": mark(2), **record}))
+
+
+def test_a_leader_without_a_mark_has_never_started() -> None:
+    member = knowing()
+    assert last_start(member) == mark(2)
+    assert not leader_update(RULES, member.state).is_certain
+    member.hear(C, Report(standing(mark=mark(2))))
+    assert leader_update(RULES, member.state).is_certain
+
+
+def test_a_voter_that_may_have_lost_its_record_makes_nothing_certain() -> None:
+    member = knowing()
+    member.hear(C, Report(standing(mark=NO_MARK, vote_embargoed=True)))
+    assert not leader_update(RULES, member.state).is_certain
+
+
+def test_beside_a_voter_of_an_earlier_release_every_leadership_counts() -> None:
+    member = knowing()
+    member.hear(C, Report(standing()))
+    assert last_start(member) == StateMark(Term(65))
+    assert not leader_update(RULES, member.state).is_certain
+
+
+def test_after_a_change_of_the_agreed_configuration_every_leadership_counts() -> None:
+    """It may have ended a hold whose holder was lost, and that holder needed no voters."""
+    config = PoolConfig(Term(65), 3, PoolSettings((A, B, C), (), (0, 1, 2), Millis(3000)))
+    assert last_start(knowing(config=config)) == StateMark(Term(65))
+
+
+def test_in_mode_none_a_leadership_counts_unless_its_leader_says_otherwise() -> None:
+    member = knowing(NONE_RULES)
+    assert last_start(member) == StateMark(Term(65))
+    says = {"mark": mark(2), "replica": Replica(), "led": Term(65)}
+    member.hear(B, Report(standing(Role.LEADER, **says)))
+    assert last_start(member) == mark(2)
+    member.now = Millis(member.now + 3_001)
+    member.feed(ReplicaChanged(Replica()))
+    assert last_start(member) == StateMark(Term(65)), "it may have started since it fell silent"
+    assert last_start(knowing(NONE_RULES, led=Term(64))) == mark(2)
+
+
+# --- the lock ---
+
+
+def test_the_lock_stores_the_mark_with_a_renewal() -> None:
+    files, holder = Files(), Lock(A, MARK[A], replicates=True)
+    assert files.ask(holder, vote_for(64))[0].mark == NO_MARK
+    (answer,) = files.ask(holder, say_alive(A, 64, mark=mark(64)))
+    assert (answer.standing.mark, answer.standing.mark_is_stored) == (mark(64), True)
+    assert files.claim.mark == mark(64)
+
+
+@pytest.mark.parametrize(("marked_by", "expected"), [(65, mark(2)), (2, StateMark(Term(65)))])
+def test_a_holder_of_an_earlier_release_counts_as_started(marked_by, expected) -> None:
+    files = Files()
+    files.claim = Claim(7, None, Term(65), mark=mark(2), marked_by=Term(marked_by))
+    assert files.ask(Lock(A, MARK[A], replicates=True), vote_for(128))[0].mark == expected
+    assert files.claim.last_start == expected
