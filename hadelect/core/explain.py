@@ -314,7 +314,7 @@ def standing_rules(rules: Rules, state: State) -> Iterator[Reason]:
         yield reason(Topic.PRIORITY, priority=priority, entry=entry, entries=entries)
     if state.role is Role.LEADER or state.leader is None:
         return
-    if rules.primary == rules.me and state.fitness.unready:
+    if rules.primary == rules.me and unready_because(state):
         yield reason(Topic.PRIMARY_NOT_READY, leader=state.leader)
     elif rules.primary == rules.me and state.ask_at is not None:
         left = seconds(state.ask_at - state.now)
@@ -449,3 +449,5 @@ def of_leader(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
         yield hindrance(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
     if mine.problem:
         yield hindrance(Topic.STATE_PROBLEM, because=mine.problem)
+    if mine.hindrance:
+        yield hindrance(Topic.STATE_HINDRANCE, because=mine.hindrance)

@@ -22,6 +22,7 @@ from hadelect.core.queries import (
     is_backed,
     is_candidate_peer,
     leader_lives,
+    unready_because,
 )
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
@@ -132,7 +133,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
         return f"{rules.me} leads already"
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
-    if rules.primary == rules.me and not (asked.force or state.fitness.unready):
+    if rules.primary == rules.me and not (asked.force or unready_because(state)):
         return f"{rules.me} is the primary and would take its place back at once; drain it instead"
     if asked.to in rules.identity.witnesses:
         return f"{asked.to} is a witness, which never leads"

@@ -149,6 +149,7 @@ class Topic(Enum):
     STATE = "state"
     STATE_NONE = "state_none"
     STATE_PROBLEM = "state_problem"
+    STATE_HINDRANCE = "state_hindrance"
     STATE_AWAITED = "state_awaited"
     STATE_FLUSHED = "state_flushed"
     PEER_STATE_BEHIND = "peer_state_behind"
@@ -545,6 +546,7 @@ REASONS: dict[Topic, str] = {
     Topic.STATE: "its copy of the state is {version}, {behind}",
     Topic.STATE_NONE: "it has no copy of the state yet",
     Topic.STATE_PROBLEM: "its state goes nowhere: {because}",
+    Topic.STATE_HINDRANCE: "a planned move needs --force: {because}",
     Topic.STATE_AWAITED: "{name} does not start yet: {because}",
     Topic.STATE_FLUSHED: "its last state is on its way to {to} before it resigns",
     Topic.PEER_STATE_BEHIND: "{peer}'s copy of the state is {behind}",

@@ -168,6 +168,7 @@ class Warned:
     topic: str
     texts: tuple[str, ...]
     hinders: bool = False  # The first text is a `Replica.hindrance`, too.
+    shown: bool = True  # If False, the texts are no warnings yet: the cause may pass by itself.
 
 
 @frozen_struct

@@ -75,7 +75,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         problem,
         led=state.had.update.term,
         unreachable=lines.unreachable(rules, state),
-        warnings=tuple([text for one in state.warned for text in one.texts]),
+        warnings=tuple([text for one in state.warned if one.shown for text in one.texts]),
         fetched_percent=state.job.percent,
         forgotten_term=forgotten_term(rules, state),
         hindrance=next((one.texts[0] for one in state.warned if one.hinders and one.texts), ""),

@@ -1,0 +1,99 @@
+"""A member whose scheduler may not use the replicated state takes no part in a planned move."""
+
+from hadelect.core.events import Drain, Handover, ReplicaChanged, Shutdown
+from hadelect.core.explain import explain
+from hadelect.core.frozen import replace
+from hadelect.core.messages import AskHandover, Report
+from hadelect.core.queries import seniors_ahead, standing_of
+from hadelect.core.replica_gate import successor
+from hadelect.core.replication.events import Warned
+from hadelect.core.text import because
+from hadelect.core.vocabulary import ControlleeState
+from tests.core.member import B, C, Member, sent, standing
+from tests.core.replication.test_saving import stopped
+from tests.core.test_replica_gate import RULES, copy_of, refusal, running, standby
+
+WHY = "/jail is a bind mount"
+HINDERED = copy_of(5, warnings=(WHY,), hindrance=WHY)
+PRIMARY = replace(RULES, use_primary=True)
+MOVES = (Handover(1, B, "upgrade"), Handover(1, None, "upgrade"), Drain(1, True, "upgrade"))
+
+
+def explained(member: Member) -> str:
+    return "\n".join(because(line) for line in explain(member.rules, member.state, member.now))
+
+
+def test_the_first_text_of_a_warning_that_hinders_is_reported() -> None:
+    """It hinders before it is shown, it keeps no scheduler from starting, and it can end."""
+    daemon, *_ = stopped().daemons.values()
+    daemon.feed(Warned("saved", ("a copy",)))
+    assert daemon.replica.hindrance == ""
+    daemon.feed(Warned("view", (WHY, "more"), hinders=True, shown=False))
+    assert (daemon.replica.hindrance, daemon.replica.warnings) == (WHY, ("a copy",))
+    daemon.feed(Warned("view", (WHY, "more"), hinders=True))
+    assert (daemon.replica.hindrance, daemon.replica.warnings) == (WHY, ("a copy", WHY, "more"))
+    assert daemon.replica.ready
+    daemon.feed(Warned("view", (), hinders=True))
+    assert (daemon.replica.hindrance, daemon.replica.warnings) == ("", ("a copy",))
+
+
+def test_a_move_from_a_hindered_leader_needs_force() -> None:
+    member = running(HINDERED, said=copy_of(5))
+    for move in MOVES:
+        assert f"could not be handed over: {WHY}; --force" in refusal(member, move)
+    member.feed(Handover(1, B, "upgrade", force=True))
+    assert member.state.leaving is not None
+
+
+def test_a_move_to_a_hindered_standby_needs_force() -> None:
+    member = running(copy_of(5), said=HINDERED)
+    for move in MOVES:
+        assert f"{B} may not start on the state: {WHY}; --force" in refusal(member, move)
+    member.feed(Handover(1, B, "upgrade", force=True))
+    assert member.state.leaving is not None
+
+
+def test_sigterm_is_not_refused() -> None:
+    member = running(HINDERED, said=HINDERED)
+    member.feed(Shutdown("SIGTERM"))
+    assert member.state.leaving is not None
+    assert member.state.leaving.successor == B
+
+
+def test_a_move_goes_past_a_hindered_standby() -> None:
+    hindered, member = standby(HINDERED), running(copy_of(5))
+    says = standing_of(hindered.rules, hindered.state, hindered.now).unready_because
+    member.hear(B, Report(standing(replica=HINDERED, unready_because=says)))
+    member.hear(C, Report(standing(replica=copy_of(5))))
+    assert successor(member.rules, member.state) == C
+
+
+def test_a_hindered_member_stands_last_and_says_so() -> None:
+    member = standby(copy_of(5))
+    member.hear(C, Report(standing(replica=copy_of(5))))
+    assert seniors_ahead(member.rules, member.state, B, member.now) == 0
+    member.feed(ReplicaChanged(HINDERED))
+    assert seniors_ahead(member.rules, member.state, B, member.now) == 1
+    assert "a warning about its state; it leads only if no other member can" in explained(member)
+
+
+def test_a_hindered_member_leads_if_nobody_else_can() -> None:
+    assert running(HINDERED).state.controllee.state is ControlleeState.RUNNING
+
+
+def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
+    member = standby(HINDERED, PRIMARY)
+    assert not sent(member.wait(2000), AskHandover)
+    assert "once it is ready" in explained(member)
+    member.feed(ReplicaChanged(copy_of(5)))
+    assert sent(member.wait(1000), AskHandover, B)
+
+
+def test_a_hindered_primary_is_told_the_real_obstacle() -> None:
+    """It would not take its place back, so the refusal must not advise a drain."""
+    member = running(HINDERED, said=copy_of(5), rules=PRIMARY)
+    assert WHY in refusal(member, Handover(1, B, "upgrade"))
+
+
+def test_a_hindered_leader_explains_why_it_stays() -> None:
+    assert f"a planned move needs --force: {WHY}" in explained(running(HINDERED, said=copy_of(5)))
