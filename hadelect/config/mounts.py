@@ -1,4 +1,4 @@
-"""The mounts that this process sees, from /proc/self/mountinfo.
+"""The mounts that a process sees, from /proc/PID/mountinfo.
 
 Device numbers do not show a bind mount of the same file system; this table does.
 """
@@ -10,33 +10,49 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 
-MOUNTINFO = Path("/proc/self/mountinfo")
-
 
 @frozen_struct
 class Mount:
+    id: int
     parent: int  # The id of the mount that it is mounted on.
     point: Path
     file_system: str
+    device: str
+    source: Path  # The directory or file of that device which is mounted.
+    is_writable: bool
 
 
-def mounts() -> tuple[Mount, ...]:
-    """The oldest first; none without /proc."""
+def mounts(pid: int | None = None) -> tuple[Mount, ...]:
+    """Those of that process, or our own. The oldest is first; there are none without /proc."""
     try:
-        return _parsed_table(MOUNTINFO.read_bytes())
+        return _parsed_table(Path(f"/proc/{pid or 'self'}/mountinfo").read_bytes())
     except OSError:
         return ()
 
 
-@lru_cache(maxsize=1)  # The store asks before every version, and the table rarely changes.
+@lru_cache(maxsize=32)  # The store asks before every version, and the table rarely changes.
 def _parsed_table(table: bytes) -> tuple[Mount, ...]:
     return tuple(_parsed(line.split(b" ")) for line in table.split(b"\n") if line)
 
 
 def _parsed(words: list[bytes]) -> Mount:
-    point = re.sub(rb"\\([0-7]{3})", lambda octal: bytes([int(octal[1], 8)]), words[4])
     file_system = os.fsdecode(words[words.index(b"-") + 1])
-    return Mount(int(words[1]), Path(os.fsdecode(point)), file_system)
+    device, source = words[2].decode(), _path(words[3].removesuffix(b"//deleted"))
+    is_writable = words[5].startswith(b"rw")
+    ids = int(words[0]), int(words[1])
+    return Mount(*ids, _path(words[4]), file_system, device, source, is_writable)
+
+
+def _path(word: bytes) -> Path:
+    return Path(
+        os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda octal: bytes([int(octal[1], 8)]), word))
+    )
+
+
+def mount_holding(directory: Path) -> Mount | None:
+    """Return the mount in which this directory lies, or None if that is unknown."""
+    holder = _mount_id(directory)
+    return next((mount for mount in mounts() if mount.id == holder), None)
 
 
 def mounts_within(path: Path) -> list[Path]:

@@ -27,12 +27,29 @@ class StatePlace:
 def state_place(scheduler: ControlleeSpec) -> StatePlace | None:
     """None = unknown. This reads files and may run a program: do not call it on the event loop."""
     environ = {**os.environ, **dict(scheduler.environment)}
-    match Path(scheduler.argv[0]).name if scheduler.argv else "":
+    match _program(scheduler):
         case "condor_negotiator":
             return _of_negotiator(scheduler, environ)
         case "slurmctld":
             return _of_slurmctld(scheduler.argv, environ)
     return None
+
+
+def runs_a_program_to_know(scheduler: ControlleeSpec) -> bool:
+    """Return whether state_place() starts a process, and so should be called rarely."""
+    return _program(scheduler) == "condor_negotiator"
+
+
+def discarding_option(scheduler: ControlleeSpec) -> str:
+    """Return the option that makes the scheduler start without its state, or "" if it has none."""
+    is_slurm = _program(scheduler) == "slurmctld"
+    options = [letter for letter, _ in _slurmctld_options(scheduler.argv)] if is_slurm else []
+    recovery = [letter for letter in options if letter in "crR"]  # The last one counts.
+    return "-c" if recovery[-1:] == ["c"] else ""
+
+
+def _program(scheduler: ControlleeSpec) -> str:
+    return Path(scheduler.argv[0]).name if scheduler.argv else ""
 
 
 def _is_path(text: str) -> bool:
@@ -115,11 +132,18 @@ def _of_slurmctld(argv: Sequence[str], environ: Mapping[str, str]) -> StatePlace
     return StatePlace(path, f"StateSaveLocation of {conf}") if known else None
 
 
+def _slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the letter and the value of each short option, as in `-c`, `-f FILE` or `-DfFILE`."""
+    words = iter(argv[1:])
+    for word in words:
+        if options := re.fullmatch(r"-([cdDirRsv]*)(?:([fLn])(.*))?", word):
+            yield from ((letter, "") for letter in options[1])
+            if options[2]:
+                yield options[2], options[3] or next(words, "")
+
+
 def _slurm_conf(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
-    named = environ.get("SLURM_CONF", "")
-    for word, following in pairwise((*argv[1:], "")):
-        if option := re.fullmatch(r"-[cdDirRsv]*f(.*)", word):  # Such as -f FILE, or -DfFILE.
-            named = option[1] or following
+    named = dict(_slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
     if named:
         return Path(named)
     found = [conf for conf in PACKAGED_CONFS if os.path.lexists(conf)]

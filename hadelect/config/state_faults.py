@@ -8,9 +8,10 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from hadelect.config.bind_mounts import bind_mounts, second_copy_of
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.config.mounts import mounts_within
-from hadelect.config.scheduler_state import state_place
+from hadelect.config.scheduler_state import discarding_option, state_place
 
 WILDCARDS = frozenset("*?[")
 
@@ -20,7 +21,8 @@ def state_faults(config: Config) -> tuple[str, ...]:
     if config.replication is None:
         return ()
     roots = config.replication.roots
-    return (*path_faults(roots), *other_place(config.controllee, roots))
+    bound = (mount.fault for mount in bind_mounts(roots))
+    return (*path_faults(roots), *bound, *scheduler_faults(config.controllee, roots))
 
 
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
@@ -54,11 +56,21 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
 def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
     """Every version writes to the second copy, on the leader too."""
     for root in roots:
-        for point in mounts_within(root.with_name(f".{root.name}.hadelect")):
+        for point in mounts_within(second_copy_of(root)):
             yield (
                 f"STATE_FILE: {point} is a mount point in the second copy of {root}, so no version"
                 " is taken or installed; unmount it"
             )
+
+
+def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """Yield the settings with which the scheduler would start on something else than the state."""
+    if option := discarding_option(scheduler):
+        yield (
+            f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
+            " start; take that option out, and run `hadelect reload`"
+        )
+    yield from other_place(scheduler, roots)
 
 
 def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:

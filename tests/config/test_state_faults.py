@@ -11,7 +11,7 @@ from hadelect.cli.check import check
 from hadelect.config.load import load_replication
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.scheduler_state import state_place
-from hadelect.config.state_faults import other_place, path_faults
+from hadelect.config.state_faults import other_place, path_faults, scheduler_faults
 from tests.mounting import bound
 
 
@@ -158,3 +158,37 @@ def test_with_the_real_condor_config_val(tmp_path: Path) -> None:
     for spool, arguments in cases.items():
         found = state_place(negotiator(tmp_path, tool, "-f", *arguments))
         assert (found and found.path) == Path(spool, "Accountantnew.log")
+
+
+@pytest.mark.parametrize(
+    ("words", "faults"),
+    [
+        ("slurmctld -c", 1),
+        ("slurmctld -Dvc -L log", 1),
+        ("slurmctld -R -c", 1),
+        ("slurmctld -c -R", 0),
+        ("slurmctld -fc", 0),
+        ("slurmctld -L -c", 0),
+        ("slurmctld --systemd -i", 0),
+        ("sh -c", 0),
+    ],
+)
+def test_an_option_that_discards_the_state(words: str, faults: int) -> None:
+    """As in slurmctld, the last of -c, -r and -R counts."""
+    scheduler = ControlleeSpec("X", tuple(f"/opt/{words}".split()))
+    assert len(list(scheduler_faults(scheduler, [Path("/state")]))) == faults
+
+
+def test_check_config_refuses_a_bind_mount_of_the_state(good: Path, tmp_path: Path) -> None:
+    for directory in ("spool/state", "a jail"):
+        (tmp_path / directory).mkdir(parents=True)
+    sets = [
+        "HAD_USE_REPLICATION = true",
+        "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",
+        f"STATE_FILE = {tmp_path}/spool/state",
+    ]
+    options = [word for one in sets for word in ("--set", one)]
+    with bound(tmp_path / "spool/state", tmp_path / "a jail"):
+        result = CliRunner().invoke(check, ["config", "--config", str(good), *options])
+    assert result.exit_code == 2
+    assert f"{tmp_path}/a jail is a bind mount of" in result.output

@@ -1,6 +1,7 @@
 """Watches for set-ups that cannot work: warns of them, and keeps the store from doing harm.
 
 A warning goes when its cause does. None of them keeps the daemon or a scheduler from starting.
+A member whose scheduler would not start on the state takes no part in a planned move.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from pathlib import Path
 from hadelect.config import state_faults
 from hadelect.config.model import Config
 from hadelect.config.mounts import file_system_of
+from hadelect.config.scheduler_state import runs_a_program_to_know
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, SharesFiles, Warned
@@ -27,7 +29,8 @@ from hadelect.replication.network.wire import Account
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 
 CHECK_SECONDS = 10.0  # Between two checks of paths and accounts.
-SCHEDULER_SECONDS = 60.0  # Between two looks at the scheduler's configuration; it runs a program.
+SCHEDULER_SECONDS = 9.0  # Between two looks at the scheduler's configuration.
+PROGRAM_SECONDS = 60.0  # The same, if each look runs a program.
 
 
 @frozen_struct
@@ -129,9 +132,11 @@ class SetupWatch:
 
     async def run(self) -> None:
         """Never returns."""
+        is_costly = runs_a_program_to_know(self._deps.config().controllee)
+        seconds = PROGRAM_SECONDS if is_costly else SCHEDULER_SECONDS
         await asyncio.gather(
             _repeat(self._check_paths, self._paths_due, CHECK_SECONDS),
-            _repeat(self._check_scheduler, self._scheduler_due, SCHEDULER_SECONDS),
+            _repeat(self._check_scheduler, self._scheduler_due, seconds),
         )
 
     async def _check_paths(self) -> None:
@@ -148,15 +153,16 @@ class SetupWatch:
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
-        faults = state_faults.other_place(self._deps.config().controllee, self._roots)
-        self._warn("scheduler", await in_a_daemon_thread("setup", lambda: tuple(faults)))
+        faults = state_faults.scheduler_faults(self._deps.config().controllee, self._roots)
+        texts = await in_a_daemon_thread("setup", lambda: tuple(faults))
+        self._warn("scheduler", texts, hinders=True)
 
-    def _warn(self, topic: str, texts: tuple[str, ...]) -> None:
+    def _warn(self, topic: str, texts: tuple[str, ...], *, hinders: bool = False) -> None:
         before = self._warned.get(topic, ())
         if texts == before:
             return
         self._warned[topic] = texts
-        self._deps.submit(Warned(topic, texts))
+        self._deps.submit(Warned(topic, texts, hinders))
         for text in texts:
             if text not in before:
                 self._deps.warn(text)
