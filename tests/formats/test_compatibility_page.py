@@ -10,6 +10,7 @@ from hadelect.monitor import memory
 from hadelect.replication.files import catalog
 from hadelect.replication.network import wire as replication_wire
 from hadelect.replication.store import json_files, provenance_file, saved_copies
+from hadelect.replication.watching import detached_files
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
 from hadelect.runtime.admin import proofs
@@ -29,6 +30,7 @@ FORMATS = [
     ("`replication/`", catalog.FORMAT, "catalog"),
     ("`replication.note`", json_files.FORMAT, "replication.note"),
     ("`replication.shared`", json_files.FORMAT, "replication.shared"),
+    ("`replication.open`", detached_files.FORMAT, "replication.open"),
     ("`state.expected`", state_lock.FORMAT, "state.expected"),
     ("`replication/aside/*/why.json`", saved_copies.FORMAT, "why.json"),
     ("`replication/provenance.json`", provenance_file.FORMAT, "provenance.json"),

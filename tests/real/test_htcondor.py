@@ -113,6 +113,23 @@ def test_handover(pool: Pool) -> None:
         pool.next_match(besides=leader)
 
 
+def test_the_accountants_log_is_replaced_under_the_negotiator(pool: Pool) -> None:
+    """A priority that was set afterwards comes back with the saved copy."""
+    leader = pool.next_match()
+    leader.sh("sed -i s/nothing/nothing/ $(condor_config_val SPOOL)/Accountantnew.log")
+    factor = mark_priorities(pool)
+    print(leader.wait_for("hadelect status | grep 'was replaced while NEGOTIATOR had it open'"))
+    assert "--force" in leader.tried("hadelect handover 2>&1").stdout
+    for machine in sorted(pool.managers, key=lambda machine: machine is leader):
+        machine.sh("systemctl stop hadelect-had")
+    name = leader.sh("cd /var/lib/hadelect/replication/aside; echo *-written").strip()
+    leader.sh(f"hadelect state restore {name} --reason sed && hadelect state forget {name}")
+    on_all(pool.managers, "systemctl start hadelect-had")
+    pool.next_match()
+    assert pool.factor() == factor
+    heal(pool)
+
+
 def test_the_leader_loses_power(pool: Pool) -> None:
     with story(pool, "power off", replaced_within=LEASE + 2) as leader:
         leader.power_off()

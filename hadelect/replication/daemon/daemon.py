@@ -21,6 +21,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Emit, Matter
 from hadelect.core.replication.events import (
     Advert,
+    Event,
     Found,
     Heard,
     PeerDown,
@@ -49,6 +50,7 @@ from hadelect.replication.daemon.state_service import (
     StateSources,
     StateView,
 )
+from hadelect.replication.daemon.view_watch import ViewDeps, ViewWatch
 from hadelect.replication.files.disk import Worker
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
@@ -284,10 +286,11 @@ class Daemon:
         self.downloads = Downloads(ours, self.peers, deps)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
-            self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
+            self.config.pool, rules.me, self._on_word_of_had, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
         self.local.compare = self._compare
+        self.view = ViewWatch(self._view_deps())
         watched = Watched(
             self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
         )
@@ -311,7 +314,22 @@ class Daemon:
             self.store.compare_early()
             loop.call_soon_threadsafe(answer)
 
-        self._worker.begin(compare)
+        self.view.before_stop(lambda: self._worker.begin(compare))
+
+    def _on_word_of_had(self, event: Event) -> None:
+        self.view.on_word_of_had()
+        self.driver.submit(event)
+
+    def _view_deps(self) -> ViewDeps:
+        return ViewDeps(
+            config=lambda: self.config,
+            local=self.local,
+            store=self.store,
+            worker=self._worker,
+            submit=self.driver.submit,
+            warn=self._warn,
+            saved=self._on_work_done,
+        )
 
     def _setup_deps(self) -> SetupDeps:
         return SetupDeps(
@@ -399,7 +417,7 @@ class Daemon:
         """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
         own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
-        for part in (self.peers.run(), self.book.keep(), *own, ending):
+        for part in (self.peers.run(), self.book.keep(), self.view.run(), *own, ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
         lasting = set(self._tasks)
         while not self.ended.done():
@@ -425,6 +443,7 @@ class Daemon:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.view.close()
         servers = (self._port_server, self._socket_server)
         await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
         if self._http is not None:

@@ -53,7 +53,7 @@ from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
-from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy
+from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy, Source
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
 from hadelect.replication.store.snapshot import (
@@ -672,6 +672,10 @@ class Store:
             return None
         with store_errors("the saved copy"):
             return self._saver.for_drill(held, because)
+
+    def save_other_files(self, source: Source, how: Save) -> SavedCopy:
+        """Save files that are neither live nor a version. Raises NoRoomToSaveError, OSError."""
+        return self._copies.save(source, how)
 
     @property
     def just_saved(self) -> list[SavedCopy]:

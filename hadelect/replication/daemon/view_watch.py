@@ -1,0 +1,286 @@
+"""Watches whether the scheduler sees the same files at STATE_FILE as this daemon does.
+
+1. A difference that is seen twice hinders planned moves. Once it has lasted longer than a rotation
+   of logs may take, it is a warning, too.
+2. Detached files are held open. What the scheduler has written to them becomes a saved copy when
+   the scheduler ends or lets go of them, or when this daemon stops.
+3. That copy is made before the store does anything else, because an installation would overwrite
+   what the scheduler has written to the second copy.
+"""
+
+import asyncio
+import contextlib
+import math
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config.bind_mounts import bind_mounts, other_namespaces
+from hadelect.config.model import Config
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.events import Event, Warned
+from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.files.disk import StoreError, Worker, printable, store_errors
+from hadelect.replication.store.detached_copy import as_written
+from hadelect.replication.store.version_store import Store
+from hadelect.replication.watching.detached_files import Detached, DetachedFiles
+from hadelect.replication.watching.handles import Way
+from hadelect.replication.watching.open_files import Inode
+from hadelect.replication.watching.scheduler_processes import current_run, processes_of
+from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
+
+
+@frozen_struct
+class Timing:
+    """All are seconds. Each difference is reported within 10 s."""
+
+    look: float = 1.0  # The time between two looks at a scheduler that runs.
+    confirm: float = 0.2  # What lasts no longer than this is a step of the scheduler's own.
+    warn: float = 8.0  # A detached file is a warning after this time.
+    keep: float = 2.0  # A file that was closed is kept so long: the scheduler may be ending.
+    mounts: float = 7.0  # The time between two searches for bind mounts that find none.
+    retry: float = 30.0  # The time between two attempts to save a copy.
+
+
+@frozen_struct
+class ViewDeps:
+    config: Callable[[], Config]  # The one in force.
+    local: LocalHad
+    store: Store
+    worker: Worker
+    submit: Callable[[Event], None]
+    warn: Callable[[str], None]
+    saved: Callable[[], None]  # It is called after a copy was saved.
+
+
+@dataclass(slots=True)
+class Sighting:
+    """A detached file, and when it was seen first and last, on the monotonic clock."""
+
+    file: Detached
+    first: float
+    last: float
+
+    @property
+    def lasted(self) -> float:
+        return self.last - self.first
+
+
+class ViewWatch:
+    """Create it inside a running event loop."""
+
+    def __init__(self, deps: ViewDeps) -> None:
+        spec = deps.config().replication
+        assert spec is not None
+        self.timing = Timing()
+        self._deps, self._roots = deps, spec.roots
+        self._loop = asyncio.get_running_loop()
+        self._looking = asyncio.Lock()
+        self._due = asyncio.Event()
+        self._search: DetachedFiles | None = None
+        self._sightings: dict[Inode, Sighting] = {}
+        self._unsaved: list[Detached] = []  # An attempt to save them has failed.
+        self._retry_at = math.inf
+        self._mounts: dict[Path, str] = {}  # The faults of the last search, by mount point.
+        self._mounts_at = -math.inf
+        self._warned: dict[str, Warned] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def run(self) -> None:
+        """Never returns."""
+        while True:
+            self._due.clear()
+            with contextlib.suppress(NoThreadError):
+                await self.look()
+                await self._check_mounts()
+            if time.monotonic() >= self._retry_at:
+                self._save([])
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._pause()):
+                    await self._due.wait()
+
+    def _pause(self) -> float:
+        is_busy = self._deps.local.update.leads or self._search or self._mounts
+        return self.timing.look if is_busy else self.timing.mounts
+
+    # --- What HAD says, and the end of this daemon ---
+
+    def on_word_of_had(self) -> None:
+        """Call this before the policy hears of it: the scheduler may have started or ended."""
+        self._end_run_if_over()
+        if self._deps.local.update.leads:
+            self._due.set()
+
+    def before_stop(self, then: Callable[[], None]) -> None:
+        """The scheduler is about to be stopped. Call `then` once its detached files are held."""
+
+        async def hold() -> None:
+            with contextlib.suppress(NoThreadError):
+                await self.look()
+                if any(one.lasted < self.timing.confirm for one in self._sightings.values()):
+                    await asyncio.sleep(self.timing.confirm)
+                    await self.look()
+            then()
+
+        task = self._loop.create_task(hold())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """Save what we hold: the scheduler may end before the next daemon has found it again."""
+        for task in self._tasks:
+            task.cancel()
+        if self._save(self._lasting(self.timing.confirm)):
+            await self._deps.worker.do(lambda: None)
+
+    # --- Detached files ---
+
+    async def look(self) -> None:
+        """Raises NoThreadError."""
+        async with self._looking:
+            self._end_run_if_over()
+            if not self._sightings and not self._deps.local.update.leads:
+                self._search = None
+                return
+            before, config = self._search, self._deps.config()
+            search, found = await in_a_daemon_thread("view", lambda: _find(before, config))
+            if self._search is before:  # Otherwise that run has ended meanwhile.
+                self._search = search
+                self._note(found, time.monotonic())
+
+    def _note(self, found: Sequence[Detached], now: float) -> None:
+        timing = self.timing
+        for file in found:
+            self._sightings.setdefault(file.inode, Sighting(file, now, now)).last = now
+        if not self._deps.local.update.leaving:  # A scheduler that stops closes its files early.
+            self._drop([one for one in self._sightings.values() if now - one.last > timing.keep])
+        present = [one for one in self._sightings.values() if one.last == now]
+        longest = max(present, key=lambda one: one.lasted, default=None)
+        if longest is None or longest.lasted < timing.confirm:
+            self._report(Warned("detached", ()))
+            return
+        text = _detached_text(self._deps.config().controllee.name, longest.file)
+        self._report(Warned("detached", (text,), hinders=True, shown=longest.lasted >= timing.warn))
+
+    def _drop(self, closed: list[Sighting]) -> None:
+        """The scheduler runs on without these files. After a rotation, nothing is saved."""
+        if any(one.lasted >= self.timing.warn for one in closed):
+            self._save(self._lasting(self.timing.warn))
+        for one in closed:
+            del self._sightings[one.file.inode]
+
+    def _lasting(self, seconds: float) -> list[Detached]:
+        return [one.file for one in self._sightings.values() if one.lasted >= seconds]
+
+    def _end_run_if_over(self) -> None:
+        if self._search is None or not self._search.run.is_over:
+            return
+        self._save(self._lasting(self.timing.confirm))
+        self._search, self._sightings = None, {}
+        self._report(Warned("detached", ()))
+
+    # --- The saved copy ---
+
+    def _save(self, files: list[Detached]) -> bool:
+        """Return whether there is anything to save. No later work of the store overtakes it."""
+        files, self._unsaved, self._retry_at = [*self._unsaved, *files], [], math.inf
+        deps = self._deps
+        name = deps.config().controllee.name
+
+        def save() -> None:
+            try:
+                text = _save_copy(deps.store, self._roots, files, name)
+            except StoreError as error:
+                self._loop.call_soon_threadsafe(self._on_not_saved, files, str(error))
+            else:
+                self._loop.call_soon_threadsafe(self._on_saved, text)
+
+        if files:
+            deps.worker.begin(save)
+        return bool(files)
+
+    def _on_saved(self, text: str) -> None:
+        if not self._unsaved:
+            self._report(Warned("unsaved", ()))
+        if text:
+            self._deps.warn(text)
+            self._deps.local.tell(text, warning=True)
+            self._deps.saved()
+
+    def _on_not_saved(self, files: list[Detached], error: str) -> None:
+        self._unsaved += files
+        self._retry_at = time.monotonic() + self.timing.retry
+        text = (
+            f"what {self._deps.config().controllee.name} wrote to {printable(files[0].path)} is not"
+            f" in the state, and is not saved yet: {error}. Make room there, and do not stop this"
+            f" replication daemon: it tries again every {self.timing.retry:g} s"
+        )
+        self._report(Warned("unsaved", (text,)))
+
+    # --- Bind mounts ---
+
+    async def _check_mounts(self) -> None:
+        """A mount must be found twice, because a hook or a container may be about to remove it."""
+        if not self._mounts and time.monotonic() < self._mounts_at + self.timing.mounts:
+            return
+        self._mounts_at, roots = time.monotonic(), self._roots
+        found = await in_a_daemon_thread("view", lambda: bind_mounts(roots, other_namespaces()))
+        # Nothing is installed on a leader, so there a mount of the live files stays right.
+        leads, before = self._deps.local.update.leads, self._mounts
+        self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
+        lasting = tuple(text for point, text in self._mounts.items() if point in before)
+        self._report(Warned("mounts", lasting, hinders=bool(lasting)))
+
+    def _report(self, warned: Warned) -> None:
+        before = self._warned.get(warned.topic, Warned(warned.topic, ()))
+        if warned == before:
+            return
+        self._warned[warned.topic] = warned
+        self._deps.submit(warned)
+        for text in warned.texts if warned.shown else ():
+            if not (before.shown and text in before.texts):
+                self._deps.warn(text)
+
+
+def _find(
+    search: DetachedFiles | None, config: Config
+) -> tuple[DetachedFiles | None, list[Detached]]:
+    assert config.replication is not None
+    if search is None:
+        run = current_run(config.state_dir)
+        if run is None:
+            return None, []
+        search = DetachedFiles(config.state_dir, run, config.replication.roots)
+    external = config.controllee.external
+    if external is not None and not external.cgroup:
+        return search, []
+    return search, search.find(processes_of(search.run, external.cgroup if external else ""))
+
+
+def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:
+    """Return a line for the log, or "" if nothing had to be saved. Raises StoreError."""
+    name = f"{store.held.version if store.held else 'none'}-written"
+    because = f"{scheduler} wrote to another {printable(files[0].path)} than the replicated one"
+    with store_errors("the saved copy"), as_written(roots, files, name) as source:
+        if source is None:
+            return ""
+        copy = store.save_other_files(source, Save(because, Concern.ALARM))
+    return f"{because}; the state with these writes is saved as {copy.name}"
+
+
+def _detached_text(scheduler: str, file: Detached) -> str:
+    path = printable(file.path)
+    cause = {
+        Way.DESCRIPTOR: f"{path} was replaced while {scheduler} had it open",
+        Way.WORKING_DIRECTORY: f"{path} was replaced while it was {scheduler}'s working directory",
+        Way.MOUNT: f"{scheduler} has a bind mount of {path} that shows other files",
+        Way.PATH: f"{scheduler} sees other files at {path} in its chroot or mount namespace",
+    }[file.way]
+    is_set_up = file.way in {Way.MOUNT, Way.PATH}
+    first = "Give it a mount of the directory above STATE_FILE, and run" if is_set_up else "Run"
+    return (
+        f"{cause}, so what it writes there is not replicated. {first} `hadelect restart`. That"
+        " saves those writes, and `hadelect status` then names the copy to restore"
+    )

@@ -1,0 +1,142 @@
+"""Puts together the state as the scheduler saw it: the live files, and over them what it has
+written to detached files (watching/detached_files.py).
+
+The scheduler may have written to both. So a file of a detached directory is taken only if it is
+newer than the live one, and a live file is left out only if the scheduler has deleted it.
+"""
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from hadelect.core.frozen import replace
+from hadelect.replication.files import disk
+from hadelect.replication.files.file_tree import (
+    RECENT_NS,
+    EntryPath,
+    Place,
+    Tree,
+    joined,
+    mode_of,
+    parent_of,
+)
+from hadelect.replication.files.manifest import BLOCK, RUN, EntryChange, Kind
+from hadelect.replication.store.saved_copies import Fill, Source, files_in
+from hadelect.replication.watching.detached_files import Detached
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    change: EntryChange
+    fill: Fill
+    found: os.stat_result
+
+
+Entries = dict[EntryPath, Entry]
+
+
+@contextlib.contextmanager
+def as_written(
+    roots: Sequence[Path], detached: Sequence[Detached], name: str
+) -> Iterator[Source | None]:
+    """Give None if the live files lack nothing that the scheduler wrote. Raises OSError."""
+    with ExitStack() as stack:
+        live: Entries = {}
+        for index, root in enumerate(roots):
+            parent = os.open(root.parent, os.O_PATH | os.O_CLOEXEC)
+            stack.callback(os.close, parent)
+            live |= _entries_in(stack, Tree(parent, root), (index, b""))
+        entries = dict(live)
+        for one in sorted(detached, key=lambda one: one.origin.path):
+            _lay_over(entries, one, stack)
+        whole = _with_directories(entries)
+        size = sum(entry.found.st_blocks * 512 for entry in whole)
+        pairs = [(entry.change, partial(_fill, entry)) for entry in whole]
+        yield Source(name, size, pairs) if entries != live else None
+
+
+def _entries_in(stack: ExitStack, tree: Tree, top: EntryPath) -> Entries:
+    stack.callback(tree.forget)
+    root, above = top
+    stats, entries = dict(tree.walk()), Entries()
+    for change, fill in files_in([tree], "").entries:
+        if found := stats.get(change.path):
+            path = joined(above, change.path) if change.path else above
+            entries[root, path] = Entry(replace(change, root=root, path=path), fill, found)
+    return entries
+
+
+def _lay_over(entries: Entries, detached: Detached, stack: ExitStack) -> None:
+    top = detached.origin.root, os.fsencode(detached.origin.path)
+    since_ns = round(detached.origin.seen_at * 1e9) - RECENT_NS
+    found = os.fstat(detached.fd)
+    if stat.S_ISDIR(found.st_mode):
+        tree = Tree(detached.fd, Path(detached.path))
+        tree.top = Place(detached.fd, b".")  # The directory may have no name.
+        _merge(entries, _entries_in(stack, tree, top), since_ns)
+        return
+    ours = entries.get(top)
+    is_same = ours is not None and _size_and_time(ours.found) == _size_and_time(found)
+    if found.st_mtime_ns >= since_ns and not is_same:
+        link = f"/proc/self/fd/{detached.fd}"
+        owner = found.st_uid, found.st_gid
+        change = EntryChange(*top, Kind.FILE, mode_of(found, link), *owner, 0, found.st_mtime_ns)
+        entries[top] = Entry(change, partial(_copy, link), found)
+
+
+def _size_and_time(found: os.stat_result) -> tuple[int, int]:
+    return found.st_size, found.st_mtime_ns
+
+
+def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
+    """Take over what was written to a detached directory, or deleted there, after `since_ns`."""
+    for (root, path), ours in list(entries.items()):
+        above = theirs.get((root, parent_of(path)))
+        is_gone = (root, path) not in theirs and above is not None and above.found.st_nlink > 0
+        if is_gone and above and ours.found.st_mtime_ns < since_ns <= above.found.st_mtime_ns:
+            del entries[root, path]
+    for key, entry in theirs.items():
+        other = entries.get(key)
+        if other is None:  # The change time also shows a file that was renamed.
+            is_news = entry.found.st_ctime_ns >= since_ns
+        else:
+            is_newer = entry.found.st_mtime_ns > other.found.st_mtime_ns
+            is_news = is_newer and entry.change.kind is not Kind.DIRECTORY
+        if is_news:
+            _add(entries, theirs, key)
+
+
+def _add(entries: Entries, theirs: Entries, key: EntryPath) -> None:
+    """Add this entry, and the directories above it that are missing."""
+    entries[key] = theirs[key]
+    while (key := (key[0], parent_of(key[1]))) in theirs and key not in entries:
+        entries[key] = theirs[key]
+
+
+def _with_directories(entries: Entries) -> list[Entry]:
+    """Return the entries whose directory is among them, each after its directory."""
+    whole: Entries = {}
+    for (root, path), entry in sorted(entries.items()):
+        above = whole.get((root, parent_of(path)))
+        if not path or (above is not None and above.change.kind is Kind.DIRECTORY):
+            whole[root, path] = entry
+    return list(whole.values())
+
+
+def _fill(entry: Entry, into: int) -> None:
+    with contextlib.suppress(FileNotFoundError):  # A scheduler that runs has deleted it since.
+        entry.fill(into)
+
+
+def _copy(link: str, into: int) -> None:
+    at = 0
+    with Path(link).open("rb") as file:
+        while data := file.read(RUN * BLOCK):
+            disk.fill(into, data, at)
+            at += len(data)
+    disk.truncate(into, at)  # It may end with a hole.

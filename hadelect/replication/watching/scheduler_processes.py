@@ -1,0 +1,74 @@
+"""Finds the processes of the scheduler that runs on this member, from the supervisor's record.
+
+A scheduler that another manager runs is found only if <X>_UNIT names its cgroup.
+"""
+
+import contextlib
+import os
+import time
+from pathlib import Path
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.supervisor import previous_run
+from hadelect.supervisor.double_slot_file import NewerError
+from hadelect.supervisor.linux import boot_id, start_time
+from hadelect.supervisor.packets import number
+
+
+@frozen_struct
+class Run:
+    """One run of the scheduler. It is known by its init, which ends when the scheduler does."""
+
+    pid: int
+    start_ticks: int
+
+    @property
+    def is_over(self) -> bool:
+        return start_time(self.pid) != self.start_ticks
+
+    @property
+    def began_at(self) -> float:
+        """The scheduler did not start before this time, which is on the clock of time.time()."""
+        booted_at = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+        return booted_at + self.start_ticks / os.sysconf("SC_CLK_TCK")
+
+
+def current_run(state_dir: Path) -> Run | None:
+    """Return None if no init lives, or if we cannot see it."""
+    try:
+        record = previous_run.read(str(state_dir / previous_run.FILE))
+        run = Run(number(record, "pid"), number(record, "start_time"))
+    except (OSError, ValueError, NewerError):
+        return None
+    return run if record.get("boot_id") == boot_id() and not run.is_over else None
+
+
+def processes_of(run: Run, cgroup: str) -> list[int]:
+    """Return the processes below the init, or those of `cgroup` if it is not empty."""
+    if cgroup:
+        lists = (Path(directory, "cgroup.procs") for directory, _, _ in os.walk(cgroup))
+        return [pid for path in lists for pid in _pids_in(str(path))]
+    found = _children(run.pid)
+    for pid in found:  # The list grows while it is read.
+        found += [child for child in _children(pid) if child not in found]
+    return [] if len(found) == 1 and _waits_for_its_start(found[0]) else found
+
+
+def _waits_for_its_start(pid: int) -> bool:
+    """The init forks the scheduler's process ahead of need, also on a standby."""
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/comm").read_bytes() == b"hadelect-warm\n"
+    return False
+
+
+def _children(pid: int) -> list[int]:
+    tasks = f"/proc/{pid}/task"
+    with contextlib.suppress(OSError):
+        return [child for one in os.listdir(tasks) for child in _pids_in(f"{tasks}/{one}/children")]  # noqa: PTH208 - Path costs much more
+    return []
+
+
+def _pids_in(path: str) -> list[int]:
+    with contextlib.suppress(OSError), open(path, "rb", buffering=0) as file:  # noqa: PTH123 - as above
+        return list(map(int, file.read().split()))
+    return []

@@ -1,0 +1,53 @@
+"""A shell that plays the scheduler, below an init that is on record as the supervisor's is."""
+
+import os
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from hadelect.supervisor import previous_run
+
+
+class Shell:
+    def __init__(self, init: subprocess.Popen[str]) -> None:
+        self.init = init
+
+    def does(self, commands: str) -> None:
+        assert self.init.stdin is not None
+        assert self.init.stdout is not None
+        self.init.stdin.write(f"{commands}; echo $?\n")
+        self.init.stdin.flush()
+        assert self.init.stdout.readline() == "0\n", commands
+
+    def gets_own_mounts(self) -> None:
+        if subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
+            pytest.skip("a mount namespace needs root")
+        self.does("exec unshare --mount bash\n:")
+
+    def end(self) -> None:
+        self.init.communicate()
+
+
+@contextmanager
+def scheduler(state_dir: Path, directory: Path) -> Iterator[Shell]:
+    """It starts with this working directory."""
+    with subprocess.Popen(
+        ["bash", "-c", "bash; :"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        cwd=directory,
+        start_new_session=True,
+    ) as init:
+        try:
+            previous_run.record(str(state_dir), "subreaper", init.pid, "", None)
+            shell = Shell(init)
+            shell.does(":")
+            yield shell
+        finally:
+            if init.returncode is None:
+                os.killpg(init.pid, signal.SIGKILL)

@@ -1,0 +1,120 @@
+"""A daemon whose scheduler sees other files warns, hinders moves, and saves what was written."""
+
+import math
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from hadelect.config.model import Config, ControlleeSpec
+from hadelect.core.frozen import replace
+from hadelect.core.replication.events import Warned
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.daemon.view_watch import Timing
+from tests.mounting import bound
+from tests.replication.daemons import Had, Running, addresses, config, running, until
+from tests.replication.shell_scheduler import Shell, scheduler
+
+QUICK = Timing(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
+
+
+def alone(home: Path) -> Config:
+    return config(addresses(1), 0, addresses(1), home)
+
+
+def warned(one: Running, topic: str) -> Warned | None:
+    return next((it for it in one.state.warned if it.topic == topic and it.texts), None)
+
+
+def journals(one: Running) -> list[str]:
+    copies = [copy for copy in one.store.saved_copies() if copy.alarms]
+    return [(copy.path / "0.live0/journal").read_text() for copy in copies]
+
+
+@asynccontextmanager
+async def replaced(home: Path, timing: Timing) -> AsyncIterator[tuple[Running, Had, Shell]]:
+    """A leader whose scheduler has its journal open as descriptor 7, after `sed -i`."""
+    async with running(alone(home)) as one, Had(one.daemon) as had:
+        one.daemon.view.timing = timing
+        with scheduler(one.daemon.config.state_dir, one.root) as shell:
+            shell.does("exec 7>>journal; echo old >&7")
+            await had.leads(7)
+            await until(lambda: one.store.held)
+            subprocess.run(["sed", "-i", "s/x/y/", one.root / "journal"], check=True)
+            yield one, had, shell
+
+
+async def test_a_move_is_hindered_before_anybody_is_alarmed(tmp_path: Path) -> None:
+    """If the scheduler opens the new file in time, it was a rotation, and nothing is saved."""
+    async with replaced(tmp_path, replace(QUICK, warn=math.inf)) as (one, _, shell):
+        await until(lambda: warned(one, "detached"))
+        found = warned(one, "detached")
+        assert found is not None
+        assert (found.hinders, found.shown) == (True, False)
+        shell.does("echo line >&7; exec 7>>journal")
+        await until(lambda: not warned(one, "detached"))
+        await one.daemon.view.look()
+    assert not journals(one)
+
+
+async def test_writes_are_saved_when_the_scheduler_lets_go_late(tmp_path: Path) -> None:
+    async with replaced(tmp_path, QUICK) as (one, _, shell):
+        await until(lambda: (found := warned(one, "detached")) and found.shown)
+        shell.does("echo precious >&7; exec 7>>journal")
+        await until(lambda: warned(one, "store"))
+        assert journals(one) == ["old\nprecious\n"]
+
+
+async def test_a_planned_stop_saves_what_is_written_while_it_stops(tmp_path: Path) -> None:
+    """The file was replaced just before the stop, and the scheduler closes it before it ends."""
+    async with replaced(tmp_path, replace(QUICK, look=999, warn=999)) as (one, had, shell):
+        me = one.daemon.driver.rules.me
+        await had.say(told=pb.Told(leader=me, term=7, leads=True, started=True, leaving=True))
+        await had.say(compare=pb.Compare(id=5))
+        await had.hears(lambda word: word.done.id == 5)
+        shell.does("echo last >&7; exec 7>&-")
+        await one.daemon.view.look()
+        shell.end()
+        await had.say(told=pb.Told(term=7))
+        await had.hears(lambda word: "these writes is saved as" in word.said.because)
+        assert journals(one) == ["old\nlast\n"]
+        assert not warned(one, "detached")
+
+
+async def test_a_daemon_that_stops_first_saves_what_it_holds(tmp_path: Path) -> None:
+    async with replaced(tmp_path, QUICK) as (one, _, shell):
+        await until(lambda: warned(one, "detached"))
+        shell.does("echo precious >&7")
+        await one.daemon.view.close()
+        assert journals(one) == ["old\nprecious\n"]
+
+
+async def test_a_copy_that_cannot_be_made_is_tried_again(tmp_path: Path) -> None:
+    async with replaced(tmp_path, QUICK) as (one, _, shell):
+        await until(lambda: warned(one, "detached"))
+        shell.does("echo precious >&7")
+        aside = one.daemon.config.state_dir / "replication/aside"
+        away = aside.rename(aside.with_name("away"))
+        shell.end()
+        await until(lambda: warned(one, "unsaved"))
+        away.rename(aside)
+        await until(lambda: not warned(one, "unsaved"))
+        assert journals(one) == ["old\nprecious\n"]
+
+
+async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -> None:
+    """Nothing is installed on a leader, so its mount goes on showing the live files."""
+    (tmp_path / "jail").mkdir()
+    found = alone(tmp_path)
+    with bound(tmp_path / "live0", tmp_path / "jail"):
+        async with running(found) as one, Had(one.daemon) as had:
+            one.daemon.view.timing = QUICK
+            await until(lambda: (it := warned(one, "mounts")) and it.hinders and it.shown)
+            await had.leads(7)
+            await until(lambda: not warned(one, "mounts"))
+
+
+async def test_settings_that_discard_the_state_hinder(tmp_path: Path) -> None:
+    cold = ControlleeSpec("SLURMCTLD", ("/opt/slurmctld", "-Dc"))
+    async with running(replace(alone(tmp_path), controllee=cold)) as one:
+        await until(lambda: (it := warned(one, "scheduler")) and it.hinders)
