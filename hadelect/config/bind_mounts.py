@@ -76,9 +76,12 @@ def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMou
     """
     paths = StatePaths(roots)
     sides = [(root, side) for root in paths.roots for side in (root, second_copy_of(root))]
+    names = {side.name for _, side in sides}
     found: dict[Path, BindMount] = {}
     for pid in (None, *pids):
-        for mount in filter(lambda mount: mount.is_writable, mounts(pid)):
+        for mount in mounts(pid):
+            if not mount.is_writable or names.isdisjoint(mount.source.parts):
+                continue
             for alias in paths.aliases(mount):
                 for root, side in sides:
                     if alias.ours.is_relative_to(side):

@@ -152,6 +152,11 @@ def load_lease(path: Path | None, sets: Sequence[str]) -> float:
     return _read(path, sets, lambda settings: timing_in_force(settings).lease)
 
 
+def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
+    """Return how the files now say that the scheduler is run. Raises ConfigError."""
+    return _read(path, sets, lambda settings: _controllee(settings, leads=True))
+
+
 def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
     """One part of the configuration. Only mistakes in that part raise ConfigError."""
     settings = _settings(path, sets, None, own_entry.this_host())

@@ -14,11 +14,10 @@ import signal
 import sqlite3
 import sys
 import traceback
-from collections.abc import Callable
 from typing import Any, NoReturn
 
 from hadelect.config.errors import ConfigError
-from hadelect.config.load import load_replication
+from hadelect.config.load import load_replication, load_scheduler
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
@@ -48,7 +47,7 @@ def main(argv: list[str]) -> NoReturn:
         refuse(error.lines, TRANSIENT if error.passing else CONFIGURATION)
     lower_priority()
     tune_malloc()
-    asyncio.run(Process(prepared, lambda: read(arguments)).live())
+    asyncio.run(Process(prepared, arguments).live())
     os._exit(BUG)  # Not reached: live() ends the process.
 
 
@@ -86,9 +85,10 @@ def tune_malloc() -> None:
 
 
 class Process:
-    def __init__(self, prepared: Prepared, read: Callable[[], Config]) -> None:
+    def __init__(self, prepared: Prepared, arguments: Arguments) -> None:
         self._prepared = prepared
-        self._read = read
+        self._read = lambda: read(arguments)
+        self._read_scheduler = lambda: load_scheduler(arguments.config, arguments.sets)
         self._systemd = Notifier(os.environ)
         self._daemon: Daemon | None = None
         self._stopping = False
@@ -96,7 +96,7 @@ class Process:
     async def live(self) -> NoReturn:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
-        process = MemberDeps(policy, self._crashed, self._systemd, read=self._read)
+        process = MemberDeps(policy, self._crashed, self._systemd, self._read, self._read_scheduler)
         try:
             daemon = self._daemon = await Daemon.open(self._prepared, process)
             await daemon.start()

@@ -178,3 +178,19 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     have_scripts(pool, len(jobs))
     status_ok(pool.heads)
     assert [head.metric("hadelect_replica_asides") for head in pool.heads] == [0, 0, 0]
+
+
+@pytest.mark.slow
+def test_a_standby_with_a_cold_start_gets_no_handover(pool: Pool) -> None:
+    """Only its HAD is reloaded. A forced move shows why: `slurmctld -c` discards every job."""
+    pool.boot()
+    leader = pool.leader()
+    standby = next(head for head in pool.heads if head is not leader)
+    pool.submit(3, *HELD)
+    (standby.home / "config.d" / "z.conf").write_text("SLURMCTLD_ARGS = $(SLURMCTLD_ARGS) -c\n")
+    typed(standby, "reload")
+    not_ok(leader, standby.name, "SLURMCTLD_ARGS has -c")
+    assert "discards its state" in typed(leader, "handover", "--to", standby.name, code=1)
+    typed(leader, "handover", "--to", standby.name, "--force", "--reason", "a trial")
+    assert pool.leader() is standby
+    assert not pool.jobs()

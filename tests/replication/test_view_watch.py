@@ -114,6 +114,29 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
             await until(lambda: not warned(one, "mounts"))
 
 
+async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path) -> None:
+    """A mount that the scheduler does not write to holds nothing up."""
+    (tmp_path / "jail").mkdir()
+    async with running(alone(tmp_path)) as one, Had(one.daemon) as had:
+        one.daemon.view.timing = QUICK
+        with scheduler(one.daemon.config.state_dir, tmp_path) as shell:
+            shell.gets_own_mounts()
+            shell.does("echo old >live0/journal")
+            await had.leads(7)
+            await until(lambda: one.store.held)
+            shell.does("mount --bind .live0.hadelect jail")
+            await until(lambda: warned(one, "detached"))
+            before = one.store.held
+            shell.does("echo 1 >live0/other")
+            await until(lambda: one.store.held != before)
+            shell.does("echo precious >>jail/journal; echo 2 >live0/other")
+            await until(lambda: one.state.failures)
+            assert "writes to the second copy" in one.state.failures[0].because
+            shell.end()
+            await until(lambda: warned(one, "store"))
+            assert journals(one) == ["old\nprecious\n"]
+
+
 async def test_settings_that_discard_the_state_hinder(tmp_path: Path) -> None:
     cold = ControlleeSpec("SLURMCTLD", ("/opt/slurmctld", "-Dc"))
     async with running(replace(alone(tmp_path), controllee=cold)) as one:

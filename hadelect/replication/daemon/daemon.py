@@ -15,7 +15,7 @@ import grpc
 import grpc.aio
 
 from hadelect import __version__
-from hadelect.config.model import Address, Config, ReplicationSpec
+from hadelect.config.model import Address, Config, ControlleeSpec, ReplicationSpec
 from hadelect.config.schema import Change
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Emit, Matter
@@ -253,6 +253,8 @@ class MemberDeps:
     crashed: Callable[[], None]
     systemd: Notifier
     read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
+    # Reads only how the scheduler is run; may raise ConfigError. None = as in the configuration.
+    read_scheduler: Callable[[], ControlleeSpec] | None = None
 
 
 class Daemon:
@@ -279,8 +281,8 @@ class Daemon:
         self._reloads = Reloader(self, process.read)
         ours = local_member_of(prepared)
         self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
-        self.setup = SetupWatch(self._setup_deps())
-        self.store.obstacle = self.setup.obstacle
+        self.setup = SetupWatch(self._setup_deps(process))
+        self.store.obstacle = self._obstacle
         self.peers = Peers(ours, self.book, self, self.setup)
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
@@ -316,6 +318,9 @@ class Daemon:
 
         self.view.before_stop(lambda: self._worker.begin(compare))
 
+    def _obstacle(self, replaces: bool) -> str:
+        return self.setup.obstacle(replaces) or self.view.obstacle(replaces)
+
     def _on_word_of_had(self, event: Event) -> None:
         self.view.on_word_of_had()
         self.driver.submit(event)
@@ -331,9 +336,10 @@ class Daemon:
             saved=self._on_work_done,
         )
 
-    def _setup_deps(self) -> SetupDeps:
+    def _setup_deps(self, process: MemberDeps) -> SetupDeps:
         return SetupDeps(
             config=lambda: self.config,
+            read_scheduler=process.read_scheduler or (lambda: self.config.controllee),
             peers=lambda: self.driver.rules.peers,
             leads=lambda: self.local.update.leads,
             submit=self.driver.submit,

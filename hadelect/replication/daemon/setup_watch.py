@@ -11,7 +11,8 @@ from itertools import chain
 from pathlib import Path
 
 from hadelect.config import state_faults
-from hadelect.config.model import Config
+from hadelect.config.errors import ConfigError
+from hadelect.config.model import Config, ControlleeSpec
 from hadelect.config.mounts import file_system_of
 from hadelect.config.scheduler_state import runs_a_program_to_know
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
@@ -36,6 +37,7 @@ PROGRAM_SECONDS = 60.0  # The same, if each look runs a program.
 @frozen_struct
 class SetupDeps:
     config: Callable[[], Config]  # The one in force.
+    read_scheduler: Callable[[], ControlleeSpec]  # It reads files, and may raise ConfigError.
     peers: Callable[[], tuple[Name, ...]]
     leads: Callable[[], bool]
     submit: Callable[[Event], None]
@@ -153,9 +155,16 @@ class SetupWatch:
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
-        faults = state_faults.scheduler_faults(self._deps.config().controllee, self._roots)
-        texts = await in_a_daemon_thread("setup", lambda: tuple(faults))
-        self._warn("scheduler", texts, hinders=True)
+        """The files are read anew, because HAD may have reloaded them without this daemon."""
+
+        def check() -> tuple[str, ...]:
+            try:
+                scheduler = self._deps.read_scheduler()
+            except ConfigError:  # HAD would refuse these files, too.
+                scheduler = self._deps.config().controllee
+            return tuple(state_faults.scheduler_faults(scheduler, self._roots))
+
+        self._warn("scheduler", await in_a_daemon_thread("setup", check), hinders=True)
 
     def _warn(self, topic: str, texts: tuple[str, ...], *, hinders: bool = False) -> None:
         before = self._warned.get(topic, ())

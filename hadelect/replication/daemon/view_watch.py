@@ -4,8 +4,8 @@
    of logs may take, it is a warning, too.
 2. Detached files are held open. What the scheduler has written to them becomes a saved copy when
    the scheduler ends or lets go of them, or when this daemon stops.
-3. That copy is made before the store does anything else, because an installation would overwrite
-   what the scheduler has written to the second copy.
+3. That copy is made before the store does anything else, and until then no version is taken over
+   what the scheduler has written to the second copy: that would destroy it.
 """
 
 import asyncio
@@ -81,7 +81,7 @@ class ViewWatch:
         self._due = asyncio.Event()
         self._search: DetachedFiles | None = None
         self._sightings: dict[Inode, Sighting] = {}
-        self._unsaved: list[Detached] = []  # An attempt to save them has failed.
+        self._unsaved: list[Detached] = []  # They wait for room. The store's thread sets it.
         self._retry_at = math.inf
         self._mounts: dict[Path, str] = {}  # The faults of the last search, by mount point.
         self._mounts_at = -math.inf
@@ -183,37 +183,45 @@ class ViewWatch:
 
     # --- The saved copy ---
 
+    def obstacle(self, replaces: bool) -> str:
+        """Return why the store must not write now. It calls this in its own thread."""
+        if any(file.is_second_copy for file in self._unsaved):
+            return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
+        is_used = any(one.file.is_second_copy for one in self._sightings.copy().values())
+        if is_used and not replaces and self._deps.store.second_copy_was_written():
+            return "the scheduler writes to the second copy of STATE_FILE, through a bind mount"
+        return ""
+
     def _save(self, files: list[Detached]) -> bool:
         """Return whether there is anything to save. No later work of the store overtakes it."""
-        files, self._unsaved, self._retry_at = [*self._unsaved, *files], [], math.inf
-        deps = self._deps
+        self._retry_at, deps = math.inf, self._deps
         name = deps.config().controllee.name
 
         def save() -> None:
+            self._unsaved += files
             try:
-                text = _save_copy(deps.store, self._roots, files, name)
+                text = _save_copy(deps.store, self._roots, self._unsaved, name)
             except StoreError as error:
-                self._loop.call_soon_threadsafe(self._on_not_saved, files, str(error))
+                self._loop.call_soon_threadsafe(self._on_not_saved, self._unsaved[0], str(error))
             else:
+                self._unsaved = []
                 self._loop.call_soon_threadsafe(self._on_saved, text)
 
-        if files:
+        if is_due := bool(files or self._unsaved):
             deps.worker.begin(save)
-        return bool(files)
+        return is_due
 
     def _on_saved(self, text: str) -> None:
-        if not self._unsaved:
-            self._report(Warned("unsaved", ()))
+        self._report(Warned("unsaved", ()))
         if text:
             self._deps.warn(text)
             self._deps.local.tell(text, warning=True)
             self._deps.saved()
 
-    def _on_not_saved(self, files: list[Detached], error: str) -> None:
-        self._unsaved += files
+    def _on_not_saved(self, file: Detached, error: str) -> None:
         self._retry_at = time.monotonic() + self.timing.retry
         text = (
-            f"what {self._deps.config().controllee.name} wrote to {printable(files[0].path)} is not"
+            f"what {self._deps.config().controllee.name} wrote to {printable(file.path)} is not"
             f" in the state, and is not saved yet: {error}. Make room there, and do not stop this"
             f" replication daemon: it tries again every {self.timing.retry:g} s"
         )
@@ -261,6 +269,8 @@ def _find(
 
 def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:
     """Return a line for the log, or "" if nothing had to be saved. Raises StoreError."""
+    if not files:
+        return ""
     name = f"{store.held.version if store.held else 'none'}-written"
     because = f"{scheduler} wrote to another {printable(files[0].path)} than the replicated one"
     with store_errors("the saved copy"), as_written(roots, files, name) as source:

@@ -48,7 +48,7 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, Refused
-from hadelect.replication.store import damage
+from hadelect.replication.store import damage, late_writes
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
@@ -672,6 +672,11 @@ class Store:
             return None
         with store_errors("the saved copy"):
             return self._saver.for_drill(held, because)
+
+    def second_copy_was_written(self) -> bool:
+        """Whether somebody else has written to the shadow. Raises StoreError."""
+        with store_errors("the shadow of STATE_FILE"):
+            return late_writes.has_happened(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
         """Save files that are neither live nor a version. Raises NoRoomToSaveError, OSError."""

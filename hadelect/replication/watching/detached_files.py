@@ -41,6 +41,8 @@ class Origin:
 class Detached:
     """Keeps a detached file readable, also after the scheduler's end, until it is dropped."""
 
+    is_second_copy = False  # It is, or lies in, the second copy of STATE_FILE.
+
     def __init__(self, handle: Handle, inode: Inode, origin: Origin, path: str) -> None:
         """Raises OSError. O_PATH causes no inotify event and touches no lock of the scheduler."""
         self.way, self.inode, self.origin, self.path = handle.way, inode, origin, path
@@ -184,7 +186,9 @@ class DetachedFiles:
 
     def _held(self, handle: Handle, inode: Inode, origin: Origin) -> Detached | None:
         with contextlib.suppress(OSError):  # The scheduler has closed the file meanwhile.
-            return Detached(handle, inode, origin, self._path_of(origin.root, origin.path))
+            file = Detached(handle, inode, origin, self._path_of(origin.root, origin.path))
+            file.is_second_copy = _place_among(self._second_copies, handle) is not None
+            return file
         return None
 
 
