@@ -35,6 +35,7 @@ def test_sigterm_saves_what_went_to_a_replaced_file(keyed: Replicated) -> None:
     status_ok(pool.lab.hosts)
 
 
+@proves("state_bind_mount", mode="majority")
 def test_a_standby_with_a_bind_mount_is_passed_over(keyed: Replicated, tmp_path: Path) -> None:
     """A container has the mount. The pool is OK again when that container has ended."""
     pool = keyed("majority")
