@@ -15,12 +15,13 @@ import grpc
 import grpc.aio
 
 from hadelect import __version__
-from hadelect.config.model import Address, Config, ReplicationSpec
+from hadelect.config.model import Address, Config, ControlleeSpec, ReplicationSpec
 from hadelect.config.schema import Change
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Emit, Matter
 from hadelect.core.replication.events import (
     Advert,
+    Event,
     Found,
     Heard,
     PeerDown,
@@ -49,6 +50,7 @@ from hadelect.replication.daemon.state_service import (
     StateSources,
     StateView,
 )
+from hadelect.replication.daemon.view_watch import ViewDeps, ViewWatch
 from hadelect.replication.files.disk import Worker
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
@@ -252,6 +254,8 @@ class MemberDeps:
     crashed: Callable[[], None]
     systemd: Notifier
     read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
+    # Reads only how the scheduler is run; may raise ConfigError. None = as in the configuration.
+    read_scheduler: Callable[[], ControlleeSpec] | None = None
 
 
 class Daemon:
@@ -278,17 +282,18 @@ class Daemon:
         self._reloads = Reloader(self, process.read)
         ours = local_member_of(prepared)
         self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
-        self.setup = SetupWatch(self._setup_deps())
-        self.store.obstacle = self.setup.obstacle
+        self.setup = SetupWatch(self._setup_deps(process))
+        self.store.obstacle = self._obstacle
         self.peers = Peers(ours, self.book, self, self.setup)
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
-            self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
+            self.config.pool, rules.me, self._on_word_of_had, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
         self.local.compare = self._compare
+        self.view = ViewWatch(self._view_deps())
         watched = Watched(
             self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
         )
@@ -312,11 +317,30 @@ class Daemon:
             self.store.compare_early()
             loop.call_soon_threadsafe(answer)
 
-        self._worker.begin(compare)
+        self.view.before_stop(lambda: self._worker.begin(compare))
 
-    def _setup_deps(self) -> SetupDeps:
+    def _obstacle(self, replaces: bool) -> str:
+        return self.setup.obstacle(replaces) or self.view.obstacle(replaces)
+
+    def _on_word_of_had(self, event: Event) -> None:
+        self.view.on_word_of_had()
+        self.driver.submit(event)
+
+    def _view_deps(self) -> ViewDeps:
+        return ViewDeps(
+            config=lambda: self.config,
+            local=self.local,
+            store=self.store,
+            worker=self._worker,
+            submit=self.driver.submit,
+            warn=self._warn,
+            saved=self._on_work_done,
+        )
+
+    def _setup_deps(self, process: MemberDeps) -> SetupDeps:
         return SetupDeps(
             config=lambda: self.config,
+            read_scheduler=process.read_scheduler or (lambda: self.config.controllee),
             peers=lambda: self.driver.rules.peers,
             leads=lambda: self.local.update.leads,
             submit=self.driver.submit,
@@ -400,7 +424,7 @@ class Daemon:
         """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
         own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
-        for part in (self.peers.run(), self.book.keep(), *own, ending):
+        for part in (self.peers.run(), self.book.keep(), self.view.run(), *own, ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
         lasting = set(self._tasks)
         while not self.ended.done():
@@ -426,6 +450,7 @@ class Daemon:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.view.close()
         servers = (self._port_server, self._socket_server)
         await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
         if self._http is not None:

@@ -48,12 +48,12 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, Refused
-from hadelect.replication.store import damage
+from hadelect.replication.store import damage, late_writes
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
-from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy
+from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy, Source
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
 from hadelect.replication.store.snapshot import (
@@ -672,6 +672,15 @@ class Store:
             return None
         with store_errors("the saved copy"):
             return self._saver.for_drill(held, because)
+
+    def second_copy_was_written(self) -> bool:
+        """Whether somebody else has written to the shadow. Raises StoreError."""
+        with store_errors("the shadow of STATE_FILE"):
+            return late_writes.has_happened(self._parts, frozenset())
+
+    def save_other_files(self, source: Source, how: Save) -> SavedCopy:
+        """Save files that are neither live nor a version. Raises NoRoomToSaveError, OSError."""
+        return self._copies.save(source, how)
 
     @property
     def just_saved(self) -> list[SavedCopy]:
