@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.config.state_faults import scheduler_faults
+from hadelect.config.state_faults import crowded_state
 from hadelect.setup.layout import deploy
 from hadelect.setup.pool import settings_in
 from tests.setup.conftest import WITNESS, Machine
@@ -148,5 +148,5 @@ def test_a_pool_that_replicates_slurmds_files_is_warned(machine: Machine, home: 
     printed = machine.run("check", "config", "--config", machine.conf, code=1).stdout
     assert f"warning: STATE_FILE: {home}/server_priv also holds SlurmdSpoolDir" in printed
     config = load(machine.conf)
-    (warning,) = scheduler_faults(config.controllee, config.replication.roots)
+    (warning,) = crowded_state(config.controllee, config.replication.roots)
     assert warning in printed
