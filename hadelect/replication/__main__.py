@@ -32,6 +32,7 @@ from hadelect.supervisor.linux import Notifier
 TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a scheduler runs.
 USAGE = 64  # EX_USAGE
 FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}
+FIRST_ENVIRONMENT = dict(os.environ)
 NICE = 5
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
 KEPT = 32 << 20  # Bytes.
@@ -59,6 +60,13 @@ def read(arguments: Arguments) -> Config:
     )
     assert config.replication is not None
     return replace(config, log=config.replication.log)
+
+
+def start_anew() -> None:
+    """Replace this process by a new daemon, also where no systemd would. Returns if that fails."""
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A reload must not end it while it starts.
+    with contextlib.suppress(OSError):
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], FIRST_ENVIRONMENT)  # noqa: S606
 
 
 def is_transient(error: Exception) -> bool:
@@ -112,6 +120,8 @@ class Process:
         except BaseException:  # noqa: BLE001 - The composition root: ends this process.
             self._crashed()
         await daemon.stop()
+        if daemon.store.was_deleted and not self._stopping:
+            start_anew()
         end(code)
 
     def _on_stop(self) -> None:

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication import accidents, room
 from hadelect.core.replication.saving import before_break
 from hadelect.core.versions import BreakCause, Lineage
-from hadelect.replication.store.version_store import MOST_ALARMS, SAME_ACCIDENT_SECONDS
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
 
 HOUR = 3600
@@ -100,28 +100,139 @@ def test_new_empty_files_and_one_that_is_emptied_again_and_again_alarm_nobody(
         assert cause(target.snap()) is None
 
 
-def test_a_queue_that_drains_alarms_nobody(target: Member) -> None:
-    submit(target)
+def test_a_queue_that_drains_is_saved_once_without_an_alarm(target: Member) -> None:
+    """It looks just like `rm -rf hash.*/*`."""
+    submit(target, 50)
     target.snap()
+    before = files_of(target)
     for job in list(target.spool.glob("hash.*/job.*")):
         shutil.rmtree(job)
     assert cause(target.snap()) is None
-    assert concerns(target) == {}
+    target.queue.write_bytes(b"goes on")
+    assert cause(target.snap()) is None
+    assert concerns(target) == {"precaution-1.1": "kept"}
+    assert saved_files(target, "precaution-1.1") == before
 
 
-def test_an_old_alarm_hides_no_new_accident(
-    target: Member, monkeypatch: pytest.MonkeyPatch
+def delete_a_new_queue(member: Member, turn: int) -> tuple[str, object]:
+    """Return the name of the version before the deletion, and its files."""
+    submit(member, 10, b"of turn %d" % turn)
+    line, before = member.snap(), files_of(member)
+    remove(member)
+    assert cause(member.snap()) is BreakCause.VANISHED
+    return str(line.version), before
+
+
+def test_each_accident_is_saved_although_alarms_stand(target: Member) -> None:
+    for turn in range(8):
+        name, before = delete_a_new_queue(target, turn)
+        assert saved_files(target, name) == before
+    assert list(concerns(target).values()) == ["alarm"] * 8
+
+
+def test_a_habit_is_saved_each_time_in_bounded_room(target: Member, monkeypatch) -> None:
+    """The alarms stay. Later copies have none, and the oldest of those make way."""
+    monkeypatch.setattr(accidents, "HABIT", 2)
+    monkeypatch.setattr(room, "PRECAUTIONS_BYTES", 3 * room.LEAST_BYTES)
+    for turn in range(7):
+        name, before = delete_a_new_queue(target, turn)
+        assert saved_files(target, name if turn < 2 else f"precaution-{name}") == before
+    assert list(concerns(target).values()) == ["alarm"] * 2 + ["kept"] * 3
+
+
+@pytest.mark.parametrize("change", ["nothing", "a new job", "the copy is forgotten"])
+def test_a_deletion_goes_on_without_a_new_alarm_only_if_the_first_has_it_all(
+    target: Member, change: str
 ) -> None:
-    """But a scheduler that does this every day does not fill the disk."""
-    clock = [time.time()]
-    monkeypatch.setattr(time, "time", lambda: clock[0])
-    for day in range(MOST_ALARMS + 2):
-        clock[0] += 24 * SAME_ACCIDENT_SECONDS
-        submit(target, 20, b"of day %d" % day)
+    submit(target, 12)
+    target.snap()
+    scripts = list(target.spool.glob("hash.*/job.*/script"))
+    for script in scripts[:6]:
+        script.write_bytes(b"")
+    assert cause(target.snap()) is BreakCause.VANISHED
+    if change == "a new job":
+        scripts[-1].write_bytes(b"another script")
         target.snap()
-        remove(target)
-        target.snap()
-        assert len(concerns(target)) == min(day + 1, MOST_ALARMS)
+    elif change == "the copy is forgotten":
+        target.store.forget("1.1")
+    for script in scripts[6:]:
+        script.write_bytes(b"")
+    assert cause(target.snap()) is (None if change == "nothing" else BreakCause.VANISHED)
+
+
+# --- Emptied and rotated ---
+
+
+def append(path: Path, content: bytes) -> None:
+    with path.open("ab") as file:
+        file.write(content)
+
+
+def keep_a_journal(member: Member) -> object:
+    for turn in range(3):
+        append(member.queue, b"entry %d\n" % turn * 50)
+        member.snap()
+    return files_of(member)
+
+
+@pytest.mark.parametrize("then", ["it stays empty", "the scheduler appends"])
+def test_an_emptied_journal_alarms(target: Member, then: str) -> None:
+    """An empty one makes a version only if another file has content."""
+    if then == "it stays empty":
+        target.spool.write_bytes(b"a small file")
+    before = keep_a_journal(target)
+    os.truncate(target.queue, 0)
+    if then == "the scheduler appends":
+        append(target.queue, b"entry 3\n")
+    assert cause(target.snap()) is BreakCause.VANISHED
+    assert concerns(target) == {"1.3": "alarm"}
+    assert saved_files(target, "1.3") == before
+
+
+@pytest.mark.parametrize("file", ["the only one", "a large one"])
+def test_a_truncated_file_alarms_although_nobody_saw_it_grow(target: Member, file: str) -> None:
+    """HTCondor's log is such a file after each compaction."""
+    if file == "a large one":
+        target.spool.write_bytes(b"a small file")
+    target.queue.write_bytes(b"entry\n" * (50 if file == "the only one" else 200_000))
+    target.snap()
+    target.queue.write_bytes(b"entry\n")
+    assert cause(target.snap()) is BreakCause.VANISHED
+    assert concerns(target) == {"1.1": "alarm"}
+
+
+def test_a_compacted_journal_is_saved_without_an_alarm(target: Member) -> None:
+    before = keep_a_journal(target)
+    (target.path / "compacted").write_bytes(b"the sum of all entries\n")
+    (target.path / "compacted").replace(target.queue)
+    assert cause(target.snap()) is None
+    assert concerns(target) == {"precaution-1.3": "kept"}
+    assert saved_files(target, "precaution-1.3") == before
+
+
+@pytest.mark.parametrize(
+    ("command", "alarms"),
+    [
+        ("echo one more line >>$f; mv $f $f.1; : >$f", False),
+        ("mkdir -p old; cp $f old/$f-20300101; : >$f", False),
+        ("gzip $f; : >$f", False),
+        ("echo something else >$f.1; : >$f", True),
+    ],
+)
+@pytest.mark.parametrize("logs", [1, 5])
+def test_rotated_logs_alarm_nobody(target: Member, command: str, alarms: bool, logs: int) -> None:
+    target.spool.mkdir()
+    for number in range(logs):
+        (target.spool / f"{number}.log").write_bytes(b"a line of log %d\n" % number)
+    target.snap()
+    before = files_of(target)
+    subprocess.run(["sh", "-c", f"for f in *; do {command}; done"], cwd=target.spool, check=True)
+    assert cause(target.snap()) is (BreakCause.VANISHED if alarms else None)
+    target.queue.write_bytes(b"goes on")
+    assert cause(target.snap()) is None
+    name, concern = ("1.1", "alarm") if alarms else ("precaution-1.1", "kept")
+    assert concerns(target) == {name: concern}
+    assert saved_files(target, name) == before
 
 
 # --- Rolled back ---

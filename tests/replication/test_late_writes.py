@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from hadelect.replication.store import saved_copies
+from hadelect.core.replication import room
 from hadelect.replication.store.switch import Switch
 from hadelect.replication.watching import watches
 from tests.replication.machines import ALARM, Member, replicate, same, send
@@ -123,7 +123,7 @@ def test_a_file_that_was_only_touched_is_not_saved(source, target, monkeypatch) 
 
 
 def test_without_room_the_loss_is_named(source: Member, target: Member, monkeypatch) -> None:
-    monkeypatch.setattr(saved_copies, "RESERVE", 1 << 60)
+    monkeypatch.setattr(room, "LEAST_AFTER_COPY", 1 << 60)
     just_before_the_switch(monkeypatch, lambda: new_file(target))
     install(source, target)
     assert same(source, target)

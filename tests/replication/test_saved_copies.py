@@ -8,11 +8,12 @@ import time
 import pytest
 
 from hadelect.core.frozen import replace
+from hadelect.core.replication.room import NEWEST_KEPT
 from hadelect.core.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
 from hadelect.replication.store import store_parts
-from hadelect.replication.store.saved_copies import LEFTOVERS_KEPT, files_in, kept_version
+from hadelect.replication.store.saved_copies import files_in, kept_version
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -168,7 +169,7 @@ def test_leftovers_do_not_pile_up(
         before = files_of(target)
         (name,) = replace_files(source, target, how)
         assert saved_files(target, name) == before
-    assert sorted(concerns(target).values()) == ["alarm", "kept", *["leftover"] * LEFTOVERS_KEPT]
+    assert sorted(concerns(target).values()) == ["alarm", "kept", *["leftover"] * NEWEST_KEPT]
 
 
 @pytest.mark.parametrize(("parted_ms", "concern"), [(0, "leftover"), (3_600_000, "alarm")])

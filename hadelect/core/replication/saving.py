@@ -1,10 +1,12 @@
 """What is saved before it is replaced, and whether an operator must look at it.
 
-Whatever is replaced by something that does not continue it is saved first.
+Whatever is replaced by something that does not continue it is saved first. accidents.py says what
+counts as such under a running scheduler, and room.py says how much room the copies may take.
 """
 
+from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, provenance
-from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import ReplicationRules, State
 from hadelect.core.versions import BreakCause, Lineage, break_after, contains
@@ -22,6 +24,24 @@ CAUSES = {
     BreakCause.UNKNOWN: "the leader's files did not continue it",
 }
 HARMLESS = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.UNWATCHED)
+RANK = (Concern.LEFTOVER, Concern.KEPT, Concern.ALARM)
+SHRUNK = Save("files were emptied or became much shorter, probably by the scheduler", Concern.KEPT)
+DRAINED = Save("most files were deleted, probably by the scheduler", Concern.KEPT)
+WRITTEN_LATE = Save("somebody changed these files while they were being replaced", Concern.ALARM)
+
+
+def is_enough(concern: Concern, how: Save) -> bool:
+    """Return whether a copy with this concern makes another one of the same files needless."""
+    return RANK.index(concern) >= RANK.index(how.concern)
+
+
+def after_last_write(how: Save, written_ms: float) -> Save:
+    """Raise an alarm if the live files were written long after the two states parted.
+
+    `written_ms` says how long ago the live files were written last.
+    """
+    is_long = how.parted_ms is not None and how.parted_ms - written_ms > LEFTOVER_MS
+    return replace(how, concern=Concern.ALARM) if is_long else how
 
 
 def before_break(cause: BreakCause) -> Save:

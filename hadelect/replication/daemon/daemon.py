@@ -42,6 +42,7 @@ from hadelect.replication.daemon.driver import (
     World,
 )
 from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.daemon.room_watch import RoomDeps, RoomWatch
 from hadelect.replication.daemon.setup_watch import SetupDeps, SetupWatch
 from hadelect.replication.daemon.state_service import (
     PeerView,
@@ -364,6 +365,8 @@ class Daemon:
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
+        told = self.driver.submit, self._warn, self.state_view.refresh, tools.restart
+        self.room_watch = RoomWatch(RoomDeps(self.store, self._worker, *told))
         self.downloads.changed = self.state_view.touch
         self.state_service = StateService(self.driver, self.state_view, sources, self._log_command)
 
@@ -399,7 +402,7 @@ class Daemon:
         """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
         own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
-        for part in (self.peers.run(), self.book.keep(), *own, ending):
+        for part in (self.peers.run(), self.book.keep(), self.room_watch.run(), *own, ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
         lasting = set(self._tasks)
         while not self.ended.done():

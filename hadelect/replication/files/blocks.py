@@ -13,6 +13,7 @@ from tempfile import TemporaryFile
 from xxhash import xxh3_128_digest
 
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication.room import MOST_RESERVE
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import CHUNK, Catalog, Row, Rows
 from hadelect.replication.files.disk import GoneError
@@ -227,11 +228,22 @@ class Packs:
         self._cleaned_bytes = 0  # Bytes in all packs after the last cleanup.
         self._added_bytes = self._total_bytes()  # Bytes added since then.
         self._first = 0
+        # Versions before this one have lost blocks, because room was short or a pack was deleted.
+        self.whole_from = self._last_missing()
         self._writing: tuple[int, int, int] | None = None  # Number, descriptor, where it ends.
 
     def close(self) -> None:
         self._close_pack()
         os.close(self.directory)
+
+    def _last_missing(self) -> int:
+        there = set(self._numbers())
+        named = self.db.execute("SELECT DISTINCT pack FROM packed")
+        return max((pack for (pack,) in named if pack not in there), default=0)
+
+    def _numbers(self) -> list[int]:
+        names = os.listdir(self.directory)  # noqa: PTH208 - of a descriptor
+        return [int(name) for name in names if name.isdigit()]
 
     def _close_pack(self) -> None:
         if self._writing is not None:
@@ -258,9 +270,11 @@ class Packs:
         """Append if the pack exists: a version may be written to one side, then to the other."""
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
-        if end is not None:
+        if end is not None and number in self._numbers():  # Short room may have cost the file.
             return number, os.open(b"%d" % number, disk.WRITE, dir_fd=self.directory), end
         self.drop(number)
+        self._first = min(self._first, number - 1)
+        self.db.execute("DELETE FROM packed WHERE pack = ?", (number,))
         return number, disk.create(self.directory, b"%d" % number), 0
 
     def sync(self) -> None:
@@ -319,6 +333,8 @@ class Packs:
             if not holes:
                 self.drop(pack)
                 continue
+            if pack <= self.whole_from:  # It may have been deleted for lack of room.
+                continue
             fd = os.open(b"%d" % pack, disk.WRITE, dir_fd=self.directory)
             try:
                 for at, length in holes:
@@ -331,9 +347,18 @@ class Packs:
         if number == self._first:
             return
         self._first = number
-        for name in os.listdir(self.directory):  # noqa: PTH208 - of a descriptor
-            if name.isdigit() and int(name) <= number:
-                self.drop(int(name))
+        for pack in self._numbers():
+            if pack <= number:
+                self.drop(pack)
+
+    def bytes_before(self, number: int) -> int:
+        """Return the room that drop_before() would free."""
+        packs = [b"%d" % pack for pack in self._numbers() if pack <= number]
+        return sum(os.stat(pack, dir_fd=self.directory).st_blocks * 512 for pack in packs)
+
+    def give_up_before(self, number: int) -> None:
+        """Record that the versions before `number` cannot be restored any more."""
+        self.whole_from = max(self.whole_from, number)
 
     def drop(self, number: int) -> None:
         disk.remove_tree(self.directory, b"%d" % number)
@@ -534,6 +559,9 @@ class BlockCache:
             if self._fd < 0:
                 with TemporaryFile(dir=self._directory) as file:
                     self._fd = os.dup(file.fileno())
+            room = os.fstatvfs(self._fd)
+            if room.f_bavail * room.f_frsize < self._written + MOST_RESERVE:
+                return False
             written = os.pwrite(self._fd, self._tail, self._written)
         except OSError:
             return False
@@ -588,7 +616,7 @@ class EarlyCopies:
         ):
             return None
         room = os.fstatvfs(root.parent)
-        if room.f_bavail * room.f_frsize < 2 * size + self._needed:
+        if room.f_bavail * room.f_frsize < 2 * size + self._needed + MOST_RESERVE:
             return None
         try:
             copy = self._copies[spot] = Copy(disk.create_nameless(root.parent))

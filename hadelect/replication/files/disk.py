@@ -130,6 +130,17 @@ def clone(source: int, target: int, at: int, length: int) -> bool:
     return True
 
 
+def can_clone(directory: int) -> bool:
+    """Return whether files in this directory can share their blocks."""
+    with contextlib.suppress(OSError), contextlib.ExitStack() as files:
+        fds = []
+        for _ in range(2):
+            fds.append(create_nameless(directory))
+            files.callback(os.close, fds[-1])
+        return clone(fds[0], fds[1], 0, 0)
+    return False
+
+
 def start_writeback(fd: int) -> None:
     """Start the writeback, so that a later fsync waits less."""
     _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _WRITE_OUT)
@@ -281,6 +292,14 @@ def may(directory: int, name: bytes, wanted: int) -> bool:
     return os.access(name, wanted, dir_fd=directory, effective_ids=True)
 
 
+def is_replaced(fd: int, path: Path) -> bool:
+    """Return whether the path leads nowhere, or to something else than this open file."""
+    try:
+        return not os.path.samestat(os.fstat(fd), path.stat())
+    except FileNotFoundError:
+        return True
+
+
 def open_directory(directory: int, name: bytes) -> int:
     return os.open(name, DIRECTORY, dir_fd=directory)
 
@@ -348,7 +367,7 @@ class NoRoomToSaveError(StoreError):
 
 
 class ParentReplacedError(StoreError):
-    """The parent directory of a root was replaced since our start, for example by a mount."""
+    """A directory that we hold open was deleted or replaced, for example by a mount."""
 
 
 class NewerError(StoreError):

@@ -44,6 +44,11 @@ def signature(found: os.stat_result) -> bytes:
     return _pack(found.st_size, mtime, ctime, found.st_ino, mode, uid, gid)
 
 
+def inode_in(sign: bytes) -> int:
+    """Return the inode number in a file's signature."""
+    return int(_LAYOUT.unpack(sign)[3])
+
+
 def mode_of(found: os.stat_result, at: int | str) -> int:
     """The permission bits of an open file or a path, without its ACL, which is not replicated.
 

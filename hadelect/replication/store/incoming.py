@@ -29,6 +29,7 @@ from hadelect.replication.files.manifest import (
     header_hash,
     length_of,
 )
+from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import WRITEBACK_BYTES, Shadow
 from hadelect.replication.store.store_parts import StoreParts
 
@@ -236,10 +237,11 @@ class IncomingVersion:
         self._check()
         shadow = self._parts.survey(self._draft.number)
         self._parts.rot_check.walk(shadow)
-        shadow.preserve(self._parts.packs)
+        shadow.preserve(self._parts.packs, self._parts.room.for_pack)
         self._draft.set_line(self.line)
         self._parts.catalog.commit()
         self._parts.watches.surveyed()
+        self._parts.room.for_patch(shadow, Patch.FETCH)
         self._shadow = shadow
         self._local = LocalBlocks(self._parts)
         try:
@@ -247,21 +249,6 @@ class IncomingVersion:
                 shadow.patch(self._fill)
         finally:
             self._local.close()
-        self._check_room(shadow.growth)
-
-    def _check_room(self, growth: list[int]) -> None:
-        """Check the free space on the disk of each root. Raises StoreError."""
-        needed: dict[int, int] = {}
-        for root, more in zip(self._parts.roots, growth, strict=True):
-            device = os.fstat(root.parent).st_dev
-            needed[device] = needed.get(device, 0) + more
-            room = os.fstatvfs(root.parent)
-            free, most = room.f_bavail * room.f_frsize, min(needed[device], self.bytes_missing)
-            if most > free:
-                raise StoreError(
-                    f"{self.line.version} needs {most} bytes more beside {root.path}, {free} are"
-                    " free: make room there"
-                )
 
     def _check(self) -> None:
         if self._file is not None:

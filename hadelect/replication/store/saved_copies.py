@@ -4,8 +4,8 @@
     aside/7.42/0.job_queue   the first entry of STATE_FILE, as it was in version 7.42
     aside/7.42-files/…       live files that differed from that version
 
-A copy that has its final name is whole and on disk. Only an operator deletes one, except for the
-leftovers of failovers and the copies of old drills.
+A copy that has its final name is whole and on disk. Only an operator deletes a copy with an alarm.
+core/replication/room.py says when the others are deleted.
 """
 
 import contextlib
@@ -19,8 +19,10 @@ from functools import partial
 from pathlib import Path
 
 from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.room import Series, count_kept
+from hadelect.core.versions import BreakCause, break_cause
 from hadelect.replication.files import disk
-from hadelect.replication.files.blocks import OpenFile, Reader
+from hadelect.replication.files.blocks import DISK_PAGE, OpenFile, Reader
 from hadelect.replication.files.catalog import Row, Rows, VersionRow, change_of
 from hadelect.replication.files.disk import NewerError, NoRoomToSaveError, StoreError, check_format
 from hadelect.replication.files.file_tree import Root, Tree, kind_of, mode_of
@@ -39,8 +41,7 @@ from hadelect.replication.files.manifest import (
 WHY = "why.json"
 FORMAT = 1  # Of why.json. Readers ignore unknown keys; a file without `format` has format 1.
 PARTIAL = ".partial"
-LEFTOVERS_KEPT = 3
-RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
+PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}  # How their names begin.
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,10 +52,18 @@ class SavedCopy:
     taken_at: float
     concern: Concern = Concern.KEPT  # Earlier releases did not say.
     digest: str = ""  # Of the version, if it is one.
+    size: int = 0  # It takes about so many bytes. Earlier releases did not say.
+    cause: BreakCause | None = None  # The cause of the break that replaced it, if that is known.
 
     @property
     def alarms(self) -> bool:
         return self.concern is Concern.ALARM
+
+    @property
+    def series(self) -> Series | None:
+        if self.concern is not Concern.KEPT:
+            return Series.LEFTOVER if self.concern is Concern.LEFTOVER else None
+        return next((one for one, prefix in PREFIXES.items() if self.name.startswith(prefix)), None)
 
     def is_named(self, name: str) -> bool:
         """By its name or its path."""
@@ -72,13 +81,22 @@ class Source:
     size: int  # About the bytes that the copy takes.
     entries: Iterable[tuple[EntryChange, Fill]]  # Each directory before its content.
     digest: str = ""
+    count: int = 0  # It has so many entries.
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
     """Raises OSError."""
-    size = sum(found.st_blocks * 512 for tree in trees for _, found in tree.walk())
+    sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
-    return Source(name, size, entries)
+    return Source(name, sum(sizes), entries, count=len(sizes))
+
+
+def taken_by(tree: Tree, path: bytes) -> int:
+    """Return the bytes that one entry takes on its disk, or 0 if that cannot be seen."""
+    with contextlib.suppress(OSError):
+        if found := tree.stat(path):
+            return found.st_blocks * 512
+    return 0
 
 
 def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
@@ -129,17 +147,21 @@ def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
 def kept_version(reader: Reader, version: VersionRow) -> Source:
     """Each block is verified. Reading it raises GoneError if this disk has lost one."""
     rows, number = reader.rows, version.id
-    size = sum(_room_for(rows, number, row) for row in rows.of(number))
+    size = sum(room_for(rows, number, row) for row in rows.of(number))
     entries = (
         (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
     )
-    return Source(str(version.line.version), size, entries, version.line.version.digest)
+    return Source(
+        str(version.line.version), size, entries, version.line.version.digest, version.entries
+    )
 
 
-def _room_for(rows: Rows, number: int, row: Row) -> int:
-    if row.size <= RUN * BLOCK:
-        return row.size
-    return sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
+def room_for(rows: Rows, number: int, row: Row) -> int:
+    """Return about how many bytes this entry takes on a disk. Holes take none."""
+    size = row.size
+    if size > RUN * BLOCK:
+        size = sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
+    return DISK_PAGE if row.kind == Kind.DIRECTORY else -(-size // DISK_PAGE) * DISK_PAGE
 
 
 def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
@@ -191,12 +213,16 @@ class SavedCopies:
         """Removes a copy that was interrupted."""
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
+        self.make_room: Callable[[Source], None] = lambda _: None  # Room puts its own here.
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
 
     def close(self) -> None:
         os.close(self._fd)
+
+    def is_replaced(self) -> bool:
+        return disk.is_replaced(self._fd, self.path)
 
     def all(self) -> list[SavedCopy]:
         """Oldest first."""
@@ -237,14 +263,18 @@ class SavedCopies:
         except OSError:
             return False
 
-    def save(self, source: Source, how: Save) -> SavedCopy:
+    def taken_by(self, copy: SavedCopy) -> int:
+        """Return the bytes that it takes on the disk, as far as we may look."""
+        with contextlib.suppress(OSError), self.trees_of(copy.path) as trees:
+            return files_in(trees, copy.name).size
+        return copy.size
+
+    def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
         """Raises NoRoomToSaveError, GoneError, OSError; then nothing is left of the attempt."""
-        room = os.fstatvfs(self._fd)
-        if (lacking := source.size + RESERVE - room.f_bavail * room.f_frsize) > 0:
-            raise self._no_room(source, f"{lacking} bytes more are needed")
+        self.make_room(source)
         self._remove_partial()
         try:
-            self._write_partial(source, how)
+            self._write_partial(source, how, cause)
             name = self._free_name(source.name)
             disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
         except OSError as error:
@@ -259,7 +289,7 @@ class SavedCopies:
     def _no_room(self, source: Source, why: str) -> NoRoomToSaveError:
         return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
 
-    def _write_partial(self, source: Source, how: Save) -> None:
+    def _write_partial(self, source: Source, how: Save, cause: BreakCause | None) -> None:
         disk.make_directory(self._fd, PARTIAL.encode())
         with self.trees_of(self.path / PARTIAL) as trees:
             directories = []
@@ -271,6 +301,7 @@ class SavedCopies:
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
             why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
             why |= {"concern": how.concern.value, "digest": source.digest}
+            why |= {"bytes": source.size, "cause": cause.value if cause else ""}
             fd = disk.create(trees[0].top.directory, WHY.encode())
             try:
                 disk.write(fd, json.dumps(why).encode(), 0)
@@ -293,12 +324,13 @@ class SavedCopies:
         disk.sync(self._fd)
         self._remove_partial()
 
-    def forget_old_leftovers(self, latest: list[SavedCopy]) -> None:
+    def forget_surplus(self, latest: list[SavedCopy]) -> None:
         """Those in `latest` count as the newest, whatever the clock said when they were made."""
-        leftovers = [copy for copy in self.all() if copy.concern is Concern.LEFTOVER]
-        leftovers.sort(key=lambda copy: copy in latest)
-        for copy in leftovers[:-LEFTOVERS_KEPT]:
-            self.forget(copy.name)
+        copies = sorted(self.all(), key=lambda copy: copy in latest)[::-1]
+        for series in Series:
+            alike = [copy for copy in copies if copy.series is series]
+            for copy in alike[count_kept(series, [copy.size for copy in alike]) :]:
+                self.forget(copy.name)
 
     def _remove_partial(self) -> None:
         disk.remove_tree(self._fd, PARTIAL.encode())
@@ -327,9 +359,9 @@ def _described(path: Path) -> SavedCopy:
         why = json.loads((path / WHY).read_text())
         check_format(path / WHY, why, FORMAT)
         concern, digest = Concern(why.get("concern", "kept")), str(why.get("digest", ""))
-        return SavedCopy(
-            path.name, path, str(why["because"]), float(why["taken_at"]), concern, digest
-        )
+        because, at, size = str(why["because"]), float(why["taken_at"]), int(why.get("bytes", 0))
+        cause = break_cause(why["cause"]) if why.get("cause") else None
+        return SavedCopy(path.name, path, because, at, concern, digest, size, cause)
     except NewerError as error:
         because = str(error)
     except (OSError, ValueError, KeyError, TypeError, AttributeError):

@@ -6,34 +6,36 @@ import time
 from collections.abc import Callable, Iterator
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
-from hadelect.replication.files.catalog import NOTHING, VersionRow
+from hadelect.core.replication import accidents, saving
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.room import Series
+from hadelect.core.versions import BreakCause, Lineage, as_break, break_after, continues
+from hadelect.replication.files.catalog import NOTHING, Draft, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.files.manifest import Kind
 from hadelect.replication.store import damage, late_writes
+from hadelect.replication.store.losses import Inodes, LossFinder, fullest_recent
 from hadelect.replication.store.saved_copies import (
-    SavedCopies,
+    PREFIXES,
     SavedCopy,
     Source,
     files_in,
+    has_entry,
     kept_version,
 )
-from hadelect.replication.store.snapshot import PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import LineOf, PathsToCheck, Snapshot
 from hadelect.replication.store.store_parts import StoreParts
-
-RANK = (Concern.LEFTOVER, Concern.KEPT, Concern.ALARM)
-DRILL = "drill-"  # How the names of a drill's copies begin.
-DRILLS_KEPT = 3  # The drill before may have damaged the state.
 
 
 class Saver:
     """Its methods raise NoRoomToSaveError and OSError."""
 
-    def __init__(self, parts: StoreParts, copies: SavedCopies) -> None:
+    def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
-        self._copies = copies
+        self._copies, self._room = parts.copies, parts.room
         self._made: list[SavedCopy] = []  # By the piece of work that runs, or ran last.
         self._waived = False
+        self._inodes = Inodes(parts)
         self._compared: frozenset[int] = frozenset()  # The changes that this work has dealt with.
         self.saved: list[SavedCopy] = []  # The same, and copies that were there already.
         self.lost = ""  # A warning from switched_out().
@@ -48,15 +50,19 @@ class Saver:
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
         self._compared, self.lost = frozenset(), ""
+        self._room.spared_versions = set()
         try:
             yield
         except Exception:
             if catalog.get("switching") is None and (catalog.live, catalog.live_number) == before:
                 self._forget_made()
             raise
+        finally:
+            self._room.spared_copies = set()
+        self._room.spared_versions = set()  # After a failure they stay, for the next attempt.
         if self._made:
             with contextlib.suppress(OSError):  # The next one tries again.
-                self._copies.forget_old_leftovers(self.saved)
+                self._copies.forget_surplus([*self.saved, *self._made])
 
     def _forget_made(self) -> None:
         for copy in self._made:
@@ -64,30 +70,124 @@ class Saver:
                 self._copies.forget(copy.name)
         self._made, self.saved = [], []
 
-    def version(self, version: VersionRow, how: Save) -> bool:
+    # --- Before each kind of work ---
+
+    def before_version(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
+        """Save what a stable draft does not continue, and return the draft's line."""
+        line, held = line_of(draft.digest()), self._held()
+        if held is None or held.line.version.digest == line.version.digest:
+            return as_break(line, gap if gap is BreakCause.ADOPTED else None)
+        if gap in {None, BreakCause.UNWATCHED}:
+            gap = self._accident_in(draft, held) or gap
+        if gap is not None:
+            self._held_version(held, saving.before_break(gap), gap)
+        return as_break(line, gap)
+
+    def before_install(self, line: Lineage, live: Save | None, how: Save | None) -> None:
+        """Save the live files as `live` says, and the held version as `how` says."""
+        catalog = self._parts.catalog
+        held, new = self._held(), catalog.need(line.version)
+        held_stays = continues(line, held.line if held else None)
+        if held is not None and how is not None:
+            held_stays = self._held_version(held, how, break_after(line, held.line))
+        if live is not None:
+            self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
+
+    def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
+        """Save the held version, and the live files if they have more."""
+        if isinstance(source, SavedCopy):
+            self._room.spared_copies.add(source.name)
+        else:
+            self._room.spared_versions.add(source.id)
+        held, how = self._held(), saving.before_break(BreakCause.RESTORED)
+        is_saved = held is not None and self.version(held, how)
+        if dirty:
+            self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
+
+    def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
+        """Older copies of drills make way for it. Also raises GoneError."""
+        copy = self._copies.save(self._source(version, Series.DRILL), Save(because, Concern.KEPT))
+        self._copies.forget_surplus([copy])
+        return copy
+
+    def _held(self) -> VersionRow | None:
+        return self._parts.catalog.version(self._parts.catalog.live_number)
+
+    # --- Changes under a running scheduler ---
+
+    def _accident_in(self, draft: Draft, held: VersionRow) -> BreakCause | None:
+        """Return the cause if the draft must be a break. Otherwise save a precaution, if needed."""
+        finder = LossFinder(self._parts, draft, self._inodes)
+        losses = finder.losses()
+        cause = accidents.accident_in(losses)
+        if cause is BreakCause.VANISHED and self._is_same_deletion(finder, held):
+            return BreakCause.ROLLED_BACK if losses.is_rolled_back else None
+        if cause is None and accidents.has_shrunk_much(losses):
+            self._precaution(held, saving.SHRUNK)
+        if cause is None and accidents.is_mass_deletion(losses.entries, losses.gone):
+            self._precaution(fullest_recent(self._parts), saving.DRAINED)
+        return cause
+
+    def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
+        """Return whether the last break was a deletion, and its alarm has all that is lost now.
+
+        One `rm -rf` may take many snapshots. A copy that is younger than `held` is of an attempt
+        that failed: no other member knows of that one.
+        """
+        last, rows = held.line.last_break, self._parts.reader.rows
+        alarms = [one for one in self._copies.all() if one.alarms and one.taken_at <= held.taken_at]
+        if last is None or last.cause is not BreakCause.VANISHED or not alarms:
+            return False
+        with contextlib.suppress(OSError), self._copies.trees_of(alarms[-1].path) as trees:
+            lost = {row.id: row for row in finder.lost_rows()}.values()
+            return all(has_entry(trees[row.root], rows, row.born, row) for row in lost)
+        return False
+
+    def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
+        """Return whether it is saved. A precaution is left out if it would make room short."""
+        if any(copy.digest == version.line.version.digest for copy in self._copies.all()):
+            return True
+        with contextlib.suppress(GoneError, NoRoomToSaveError, OSError):
+            source = self._source(version, Series.PRECAUTION)
+            if self._room.has_plenty_for(source):
+                self._made.append(self._copies.save(source, how, cause))
+                return True
+        return False
+
+    # --- One copy ---
+
+    def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
+        """Return whether it is saved.
+
+        It may be from the middle of a deletion. Then the fullest version before it is saved first.
+        """
+        whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
+        self._room.spared_versions.add(whole.id)
+        if whole.id != held.id and self.version(whole, how, cause):
+            how = replace(how, because=f"{how.because}; {whole.line.version} has more files")
+        return self.version(held, how, cause)
+
+    def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Whether it is saved: of a version that this disk has lost, only peers have a copy."""
         how, digest = self._judged(how), version.line.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
             return True
-        alike = [copy for copy in self._copies.all() if copy.digest == digest]
-        if self._is_among(alike, version.id, how):
+        copies = self._copies.all()
+        if self._is_among([copy for copy in copies if copy.digest == digest], version.id, how):
             return True
-        self._parts.reader.forget()
+        is_habit = accidents.is_habit(cause, (copy.cause for copy in copies if copy.alarms))
+        if is_habit and self._precaution(version, replace(how, concern=Concern.KEPT), cause):
+            return True
         try:
-            return self._save(lambda: kept_version(self._parts.reader, version), how)
+            return self._save(lambda: self._source(version), how, cause)
         except GoneError:
             return False
 
-    def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
-        """Older copies of drills make way for it. Also raises GoneError."""
+    def _source(self, version: VersionRow, series: Series | None = None) -> Source:
         self._parts.reader.forget()
         source = kept_version(self._parts.reader, version)
-        named = dataclasses.replace(source, name=f"{DRILL}{source.name}")
-        copy = self._copies.save(named, Save(because, Concern.KEPT))
-        older = [one for one in self._copies.all() if one.name.startswith(DRILL) and one != copy]
-        for one in older[: 1 - DRILLS_KEPT]:
-            self._copies.forget(one.name)
-        return copy
+        prefix = PREFIXES[series] if series else ""
+        return dataclasses.replace(source, name=f"{prefix}{source.name}")
 
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Save the live files, unless these versions or a saved copy have all that is in them."""
@@ -110,7 +210,7 @@ class Saver:
         Sets `lost` if they cannot be saved; the switch is done all the same.
         """
         name = self._name_of_files(self._parts.catalog.shadow_number)
-        how = Save("somebody changed these files while they were being replaced", Concern.ALARM)
+        how = saving.WRITTEN_LATE
         try:
             if late_writes.has_happened(self._parts, self._compared):
                 self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
@@ -124,23 +224,24 @@ class Saver:
     def _is_among(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Whether one of them holds that version, with no lower concern. It counts as saved."""
         for copy in copies:
-            is_enough = RANK.index(copy.concern) >= RANK.index(how.concern)
+            is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
             if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
-                self.saved.insert(0, copy)
+                self._count_as_saved(copy)
                 return True
         return False
 
     def _judged(self, how: Save) -> Save:
         if how.parted_ms is None:
             return how
-        parted_at = time.time() - how.parted_ms / 1000
-        is_long = damage.last_written(self._parts.roots) - parted_at > LEFTOVER_MS / 1000
-        return replace(how, concern=Concern.ALARM) if is_long else how
+        written_ms = (time.time() - damage.last_written(self._parts.roots)) * 1000
+        return saving.after_last_write(how, written_ms)
 
-    def _save(self, source: Callable[[], Source], how: Save) -> bool:
+    def _save(
+        self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
+    ) -> bool:
         """A file that we may not read is like a lack of room: only an operator gives it up."""
         try:
-            copy = self._copies.save(source(), how)
+            copy = self._copies.save(source(), how, cause)
         except (NoRoomToSaveError, PermissionError) as error:
             if self._waived:
                 return False
@@ -150,8 +251,12 @@ class Saver:
                 f"no copy can be saved: {store_error('STATE_FILE', error)}"
             ) from error
         self._made.append(copy)
-        self.saved.insert(0, copy)
+        self._count_as_saved(copy)
         return True
+
+    def _count_as_saved(self, copy: SavedCopy) -> None:
+        self.saved.insert(0, copy)
+        self._room.spared_copies.add(copy.name)
 
 
 def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:

@@ -1,6 +1,7 @@
 """The shadow: the complete second copy beside every root, patched from one version to another.
 
-1. A block that a kept version needs is copied to a pack before it is overwritten.
+1. A block that a kept version needs is copied to a pack before it is overwritten. If there is no
+   room for that, the older versions are given up.
 2. The catalog is trusted only for a file whose signature is unchanged. Any other file is
    doubtful: it is read and hashed. So an interrupted patch is simply repeated.
 """
@@ -31,6 +32,7 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.watching.watches import Paths
 
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
+PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
 FEW = 64  # So many files are synced one by one; more: the whole file system at once.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
@@ -55,7 +57,6 @@ class Shadow:
         self.have = catalog.version_of(self.side)
         self.trees = [root.shadow for root in roots]
         self._live = [root.live for root in roots]
-        self.growth = [0] * len(roots)  # By root: the bytes that patch() needs on its disk.
         self.parents = [root.parent for root in roots]
         self._intact = array("q")  # Doubtful rows that proved intact.
         self._is_many = False  # The whole file system will be synced, so no file is opened for it.
@@ -108,23 +109,38 @@ class Shadow:
 
     # --- Keep what older versions need ---
 
-    def preserve(self, packs: Packs) -> None:
-        """Copy the blocks that older versions need to a pack. Commit this before patch()."""
+    def preserve(self, packs: Packs, has_room: Callable[[int], bool]) -> None:
+        """Copy the blocks that older versions need to a pack. Commit this before patch().
+
+        `has_room` says whether the pack may grow to so many bytes.
+        """
         if self.have == NOTHING:
             return
-        file = OpenFile()
-        try:
-            for row in self.wanted():
-                if row.born <= self.have:
-                    continue  # Doubtful, but the same in both versions.
-                self._preserve(packs, file, self.rows.at(self.have, row.root, row.path), row)
-            for _, _, old in self.unwanted():
-                self._preserve(packs, file, old, None)
-        finally:
-            file.close()
+        size, ask_at = 0, 0
+        with contextlib.closing(OpenFile()) as file:
+            pairs = self._replaced()
+            blocks = (one for pair in pairs for one in self._to_preserve(packs, file, *pair))
+            for digest, data in blocks:
+                size += len(data)
+                if size > ask_at:
+                    ask_at = size + PACK_STEP
+                    if not has_room(size):
+                        packs.give_up_before(self.number)
+                        break
+                packs.add(self.number, digest, data)
         packs.sync()
 
-    def _preserve(self, packs: Packs, file: OpenFile, old: Row | None, new: Row | None) -> None:
+    def _replaced(self) -> Iterator[tuple[Row | None, Row | None]]:
+        """Yield each entry that the patch changes, as it is now and as it will be."""
+        for row in self.wanted():
+            if row.born > self.have:  # Otherwise it is doubtful, but the same in both versions.
+                yield self.rows.at(self.have, row.root, row.path), row
+        for _, _, old in self.unwanted():
+            yield old, None
+
+    def _to_preserve(
+        self, packs: Packs, file: OpenFile, old: Row | None, new: Row | None
+    ) -> Iterator[tuple[bytes, bytes]]:
         if old is None or old.kind != Kind.FILE:
             return
         tree = self.trees[old.root]
@@ -143,7 +159,7 @@ class Shadow:
                 if digest_of(data) != digest:  # An interrupted patch overwrote it.
                     data = packs.read(digest) or b""
                 if data:
-                    packs.add(self.number, digest, data)
+                    yield digest, data
 
     # --- Patch ---
 
@@ -172,7 +188,6 @@ class Shadow:
             case Kind.SYMLINK:
                 self._link(row)
             case _ if self._is_small(row) and self.trees[row.root].stat(row.path) is None:
-                self.growth[row.root] += row.size
                 digest = self.rows.chunk(row.file, self.number, 0)
                 for _, data in fill(row, 0, digest, -1) if row.size else [(0, b"")]:
                     self.create_small(row, data)
@@ -231,7 +246,6 @@ class Shadow:
         try:
             had = yield from self._current_digests(row, fd, known)
             found = os.fstat(fd)
-            self.growth[row.root] += max(0, row.size - found.st_blocks * 512)
             if found.st_size > row.size:
                 disk.truncate(fd, row.size)
             for start, digests in self.rows.digests(row.file, self.number):

@@ -55,6 +55,7 @@ from hadelect.replication.files.manifest import (
     header_hash,
     nearest_time,
 )
+from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import Fill, Shadow
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import EVERYWHERE, is_small
@@ -488,6 +489,7 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     if shadow is None:
         return drafted
     parts.watches.surveyed()
+    parts.room.for_patch(shadow, Patch.SNAPSHOT)
     try:
         with parts.catalog.reading():
             shadow.patch(_blocks(parts), parts.early_copies)
@@ -526,7 +528,7 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     line = order.name(draft)
     draft.set_line(line)
     shadow = parts.survey(draft.number, everywhere=where.spots is EVERYWHERE)
-    shadow.preserve(parts.packs)
+    shadow.preserve(parts.packs, parts.room.for_pack)
     return snapshot.result(line, shadow)
 
 

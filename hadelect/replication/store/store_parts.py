@@ -1,7 +1,7 @@
 """The parts that a store works on; which versions it keeps; how its shadow catches up."""
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import pairwise
 
 from hadelect.core.frozen import frozen_struct
@@ -10,6 +10,8 @@ from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Re
 from hadelect.replication.files.catalog import Catalog, Row, Rows, VersionRow
 from hadelect.replication.files.file_tree import Found, Root, Scan, View
 from hadelect.replication.files.manifest import DIGEST, BlockRef, digests_of
+from hadelect.replication.store.room import Patch, Room
+from hadelect.replication.store.saved_copies import SavedCopies
 from hadelect.replication.store.shadow import RotCheck, Shadow
 from hadelect.replication.watching.watches import EVERYWHERE, Paths, Watches, is_small
 
@@ -73,6 +75,8 @@ class StoreParts:
     watches: Watches
     block_cache: BlockCache
     early_copies: EarlyCopies
+    copies: SavedCopies
+    room: Room
 
     def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
         """The shadow, to be patched to that version; what was written in it is doubtful.
@@ -106,19 +110,25 @@ class StoreParts:
             Shadow(self.catalog, self.roots, number).doubt_patched_entries()
             self.catalog.erase(number)
 
+    def whole_versions(self) -> list[VersionRow]:
+        """Return the versions that were not given up for lack of room, newest first."""
+        first = min(self.packs.whole_from, self.catalog.live_number)
+        return [version for version in self.catalog.versions() if version.id >= first]
+
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
         """Drop the versions that chosen() does not keep.
 
         A version stays if it is pinned, on one of the two sides, or was held a moment ago: a peer
-        may be about to request it, or it may be the last one before an accident (damage.py).
+        may be about to request it, or it may be the last one before an accident (losses.py).
+        A version that was given up for lack of room stays only while it is on a side.
         """
         now = time.time()
-        versions = self.catalog.versions()
-        taken = [(version.id, version.taken_at) for version in versions]
+        taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
         replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
         young = {number for number, at in replaced if abs(now - at) < MIN_KEPT_SECONDS}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
-        wanted = {*chosen(versions, keep, now), *young, *pinned, *sides}
+        wanted = {*chosen(self.whole_versions(), keep, now), *young, *pinned}
+        wanted = {number for number in wanted if number >= self.packs.whole_from} | {*sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return
@@ -136,6 +146,7 @@ class StoreParts:
         self.watches.close()
         self.block_cache.close()
         self.early_copies.close()
+        self.copies.close()
         self.packs.close()
         for root in self.roots:
             root.close()
@@ -180,13 +191,17 @@ class CatchUp:
         with catalog.transaction():
             # Our scheduler may have changed it after its last version.
             self._shadow = parts.survey(self.number, everywhere=catalog.has_doubtful())
-            self._shadow.preserve(parts.packs)
+            self._shadow.preserve(parts.packs, parts.room.for_pack)
             catalog.put("catching_up", self.number)
         parts.watches.surveyed()
-        self._steps = self._shadow.steps(self._fill)
+        self._steps = self._all_steps()
+
+    def _all_steps(self) -> Generator[None, None, None]:
+        self._parts.room.for_patch(self._shadow, Patch.CATCH_UP)
+        yield from self._shadow.steps(self._fill)
 
     def advance(self, seconds: float) -> bool:
-        """Work for about so long; False when done. Close it after GoneError or OSError."""
+        """Work for about so long; False when done. Close it after any error."""
         until, catalog = time.monotonic() + seconds, self._parts.catalog
         with catalog.reading():
             if any(time.monotonic() >= until for _ in self._steps):

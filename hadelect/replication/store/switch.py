@@ -21,6 +21,7 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root, Tree, signature
 from hadelect.replication.files.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
+from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import Fill, Shadow
 from hadelect.replication.store.snapshot import LineOf, PathsToCheck, Snapshot
 from hadelect.replication.store.store_parts import StoreParts
@@ -241,11 +242,12 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     shadow = parts.survey(number, everywhere=True)
-    shadow.preserve(parts.packs)
+    shadow.preserve(parts.packs, parts.room.for_pack)
     return shadow
 
 
 def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
+    parts.room.for_patch(shadow, Patch.RESTORE)
     shadow.patch(fill)
     switch = Switch(parts)
     with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.

@@ -21,22 +21,13 @@ from pathlib import Path
 from typing import Self
 
 from hadelect.config.replication import never
-from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
-from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import (
-    BreakCause,
-    Lineage,
-    Version,
-    as_break,
-    break_after,
-    continues,
-    newer,
-)
+from hadelect.core.versions import BreakCause, Lineage, Version, as_break, newer
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.files.catalog import NOTHING, Catalog, Draft, VersionRow, change_of
+from hadelect.replication.files.catalog import NOTHING, Catalog, Draft, change_of
 from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
@@ -48,11 +39,12 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, Refused
-from hadelect.replication.store import damage
+from hadelect.replication.store import damage, deleted_store
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
+from hadelect.replication.store.room import Room, RoomReport
 from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
@@ -135,7 +127,12 @@ def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[Stor
         packs = Packs(directory / "packs", catalog)
         reader = Reader(catalog, trees, packs)
         caches = BlockCache(directory), EarlyCopies(trees)
-        parts = StoreParts(catalog, trees, packs, reader, RotCheck(), Watches(trees), *caches)
+        copies = SavedCopies(directory / "aside", trees)
+        room = Room(catalog, trees, packs, copies)
+        watches = Watches(trees)
+        parts = StoreParts(
+            catalog, trees, packs, reader, RotCheck(), watches, *caches, copies, room
+        )
         Switch(parts).recover(used)
         recover_catch_up(parts)
         for number in catalog.unfinished():
@@ -200,8 +197,6 @@ class ExpectedFiles:
 
 CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
 LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
-SAME_ACCIDENT_SECONDS = 3600.0
-MOST_ALARMS = 6  # With so many, one more accident of the same kind is not saved.
 
 
 class Store:
@@ -211,6 +206,7 @@ class Store:
     received: Lineage | None  # Complete on this disk and not installed yet (the lock was held).
     warnings: tuple[str, ...]  # Of the last look or snapshot.
     not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
+    was_deleted: bool = False  # Somebody has deleted a part of the store: open it anew.
     watches: Watches  # Any thread may use them.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
     keep: int  # As in Options; may be set at any time, counts from the next version on.
@@ -240,11 +236,13 @@ class Store:
         self.keep = options.keep
         self.obstacle = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
-        self._copies = SavedCopies(directory / "aside", parts.roots)
-        self._saver = Saver(parts, self._copies)
+        self._copies = parts.copies
+        self._saver = Saver(parts)
         self.watches = parts.watches
         self._last_writes = LastWrites(parts)
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
+        parts.room.pins = self.read_only.pins
+        self._directory = directory
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
         self._lost = NOTHING  # The version that the shadow cannot catch up with.
@@ -258,7 +256,6 @@ class Store:
         with contextlib.suppress(StoreError):  # The next open() recovers.
             self._end_unfinished_work()
         self.read_only.close()
-        self._copies.close()
         self._parts.close()
         os.close(self._lock)
 
@@ -270,13 +267,14 @@ class Store:
     def _end_unfinished_work(self, *, shadow: bool = True) -> None:
         """Finish or abandon interrupted work. `shadow`: stop a running catch-up too.
 
-        Raises ParentReplacedError if our open directories are no longer those of STATE_FILE.
+        Raises ParentReplacedError if our open directories are no longer in their places.
         """
         with store_errors("STATE_FILE"):
             if hidden := [
                 root.path.parent for root in self._parts.roots if root.parent_was_replaced()
             ]:
                 raise ParentReplacedError(f"{hidden[0]} was replaced: was something mounted there?")
+        self._refuse_deleted_store()
         if shadow and self._catch_up is not None:
             self._catch_up.close()
             self._catch_up = None
@@ -289,6 +287,23 @@ class Store:
         for number in self._parts.catalog.unfinished():
             self._parts.abandon(number)
         self._read_held()
+
+    def _refuse_deleted_store(self) -> None:
+        """Raises ParentReplacedError. A new process makes anew what is missing."""
+        with store_errors(self._directory):
+            if not self.was_deleted and deleted_store.is_deleted(self._parts):
+                self.was_deleted = True
+                deleted_store.write_catalog_back(self._parts.catalog)
+        if self.was_deleted:
+            raise ParentReplacedError(
+                f"{self._directory} or a part of it was deleted: the replication daemon restarts"
+            )
+
+    def check_room(self) -> RoomReport:
+        """Free room if it is short. Call it every few seconds. Raises ParentReplacedError, too."""
+        self._refuse_deleted_store()
+        with store_errors(self._directory):
+            return self._parts.room.check()
 
     def _refuse_obstacle(self, *, replaces: bool) -> None:
         if because := self.obstacle(replaces):
@@ -378,8 +393,8 @@ class Store:
                     damage.refill_emptied(self._parts)
             if gap is BreakCause.OTHER_DIRECTORY:
                 self._refuse_unused_directory()
-            order = Order(lambda draft: self._name(draft, line_of, gap), exact, accept_empty)
-            return self._take(order)
+            name = partial(self._saver.before_version, line_of=line_of, gap=gap)
+            return self._take(Order(name, exact, accept_empty))
 
     def _refuse_unused_directory(self) -> None:
         """A disk that is mounted under the scheduler is not the state until that writes to it."""
@@ -411,42 +426,6 @@ class Store:
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
         return taken.line
-
-    def _name(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
-        """The line of a stable draft. If it is a break, what it replaces is saved first."""
-        line, catalog = line_of(draft.digest()), self._parts.catalog
-        held = catalog.version(catalog.live_number)
-        if held is None or held.line.version.digest == line.version.digest:
-            return as_break(line, gap if gap is BreakCause.ADOPTED else None)
-        found = damage.suspect(self._parts, draft) if gap in {None, BreakCause.UNWATCHED} else None
-        if found is not None and not self._has_alarmed(found, held):
-            gap = found
-        if gap is not None:
-            self._save_held(held, before_break(gap), gap)
-        return as_break(line, gap)
-
-    def _save_held(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
-        """Whether it is saved. It may be from the middle of a deletion: then the largest version
-        before it is saved first.
-        """
-        whole = damage.largest_recent(self._parts) if cause is BreakCause.VANISHED else None
-        if whole is not None and whole.id != held.id and self._saver.version(whole, how):
-            how = replace(how, because=f"{how.because}; {whole.line.version} has more files")
-        return self._saver.version(held, how)
-
-    def _has_alarmed(self, cause: BreakCause, held: VersionRow) -> bool:
-        """Whether the last break had this cause, and its copies are enough.
-
-        One `rm -rf` may take many snapshots. And a scheduler whose habits look like an accident
-        must not fill the disk. A copy that is younger than `held` is of an attempt that failed.
-        """
-        last = held.line.last_break
-        if last is None or last.cause is not cause:
-            return False
-        times = [it.taken_at for it in self.saved_copies() if it.alarms]
-        times = [at for at in times if at <= held.taken_at]
-        is_same = any(time.time() - at < SAME_ACCIDENT_SECONDS for at in times)
-        return is_same or len(times) >= MOST_ALARMS
 
     def mark(self, line_of: LineOf) -> Lineage:
         """Make a new version with the held content (the first of a term); costs one commit.
@@ -554,7 +533,7 @@ class Store:
         if line not in {self.received, self.held}:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
         with self._replacing("STATE_FILE", unsaved=unsaved):
-            self._save(line, save_live, save_held)
+            self._saver.before_install(line, save_live, save_held)
             if line == self.received:
                 switch = Switch(self._parts)
                 with self._parts.catalog.transaction():
@@ -584,23 +563,12 @@ class Store:
         self._parts.reader.forget()
         self._after_new_version()
 
-    def _save(self, line: Lineage, save_live: Save | None, save_held: Save | None) -> None:
-        """Before a kept or received version replaces the live files."""
-        catalog = self._parts.catalog
-        held, new = catalog.version(catalog.live_number), catalog.need(line.version)
-        held_stays = continues(line, self.held)
-        if held is not None and save_held is not None:
-            held_stays = self._save_held(held, save_held, break_after(line, held.line))
-        if save_live is not None:
-            stay = (new.id, catalog.live_number if held_stays else NOTHING)
-            self._saver.live(save_live, others=stay)
-
     # --- Old versions and saved copies ---
 
     def versions(self) -> list[KeptVersion]:
         """Newest first, without those that are about to be dropped."""
         live = self._parts.catalog.live_number
-        taken = self._parts.catalog.versions()
+        taken = self._parts.whole_versions()
         kept = chosen(taken, self.keep, time.time())
         return [
             KeptVersion(one.line, one.taken_at, one.entries, one.size, one.id == live)
@@ -627,21 +595,13 @@ class Store:
             return as_break(line_of(digest), BreakCause.RESTORED)
 
         with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
-            self._save_all(before_break(BreakCause.RESTORED))
+            self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:
                     line = restore_files(parts, trees, name)
             else:
                 line = restore_version(parts, wanted, name)
         return line
-
-    def _save_all(self, how: Save) -> None:
-        """The held version, and the live files if they have more."""
-        catalog, dirty = self._parts.catalog, self.look(exact=True).dirty
-        held = catalog.version(catalog.live_number)
-        is_saved = held is not None and self._saver.version(held, how)
-        if dirty:
-            self._saver.live(how, others=(catalog.live_number if is_saved else NOTHING,))
 
     def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a version, as a break. The held version is saved.
@@ -659,7 +619,7 @@ class Store:
                 raise EmptyStateError(
                     "there is nothing to adopt: no file of STATE_FILE has content"
                 )
-            name = partial(self._name, line_of=line_of, gap=BreakCause.ADOPTED)
+            name = partial(self._saver.before_version, line_of=line_of, gap=BreakCause.ADOPTED)
             line = self._take(Order(name, exact=True, accept_empty=True, always=True))
         assert line is not None
         self._note_directory(for_good=True)

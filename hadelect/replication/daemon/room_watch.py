@@ -1,0 +1,62 @@
+"""Looks at the disks every few seconds, also while the state does not change.
+
+Anybody may fill a disk, or delete our directory in order to make room.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.events import Event, Warned
+from hadelect.replication.files.disk import ParentReplacedError, StoreError, Worker
+from hadelect.replication.store.room import RoomReport
+from hadelect.replication.store.version_store import Store
+
+CHECK_SECONDS = 3.0
+
+
+@frozen_struct
+class RoomDeps:
+    store: Store
+    worker: Worker
+    submit: Callable[[Event], None]
+    warn: Callable[[str], None]  # Writes to the log.
+    deleted: Callable[[], None]  # Called when versions or saved copies are gone.
+    restart: Callable[[], None]
+
+
+class RoomWatch:
+    def __init__(self, deps: RoomDeps) -> None:
+        self._deps = deps
+        self._warnings: tuple[str, ...] = ()
+        self._has_told_of_versions = False  # The log says it once for each shortage.
+
+    async def run(self) -> None:
+        """Returns only when the daemon must restart."""
+        deps = self._deps
+        while True:
+            await asyncio.sleep(CHECK_SECONDS)
+            try:
+                self._tell(await deps.worker.do(deps.store.check_room))
+            except ParentReplacedError as error:
+                deps.warn(str(error))
+                deps.restart()
+                return
+            except StoreError:  # The next piece of work reports a disk that fails.
+                continue
+
+    def _tell(self, report: RoomReport) -> None:
+        deps = self._deps
+        if report.warnings != self._warnings:
+            deps.submit(Warned("room", report.warnings))
+            for text in () if self._warnings else report.warnings:
+                deps.warn(text)
+            self._warnings = report.warnings
+        if report.dropped_versions and not self._has_told_of_versions:
+            deps.warn("old versions of the state are dropped, because room is short")
+        is_told = self._has_told_of_versions and bool(report.warnings)
+        self._has_told_of_versions = is_told or bool(report.dropped_versions)
+        for name in report.deleted_copies:
+            deps.warn(f"the saved copy {name} is deleted, because room is short; it had no alarm")
+        if report.dropped_versions or report.deleted_copies:
+            deps.deleted()

@@ -1,0 +1,36 @@
+"""Notices that somebody has deleted the store's directory, or a part of it, while we use it.
+
+The catalog is still open then, so it is written back. With it the next run continues the held
+version, and the other members see no fork. Deleted old versions and saved copies stay lost.
+"""
+
+import contextlib
+import os
+import sqlite3
+
+from hadelect.replication.files import disk
+from hadelect.replication.files.catalog import Catalog
+from hadelect.replication.store.store_parts import StoreParts
+
+
+def is_deleted(parts: StoreParts) -> bool:
+    """Raises OSError."""
+    path = parts.catalog.path
+    packs_are_gone = disk.is_replaced(parts.packs.directory, path.with_name("packs"))
+    return packs_are_gone or parts.copies.is_replaced() or not path.exists()
+
+
+def write_catalog_back(catalog: Catalog) -> None:
+    """If this fails, the next run begins with an empty store. That loses no state."""
+    path, new = catalog.path, catalog.path.with_suffix(".new")
+    with contextlib.suppress(OSError, sqlite3.Error):
+        if path.exists() or catalog.db.in_transaction:
+            return
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for stale in (new, path.with_name(f"{path.name}-wal"), path.with_name(f"{path.name}-shm")):
+            stale.unlink(missing_ok=True)
+        with contextlib.closing(sqlite3.connect(new)) as copy:
+            catalog.db.backup(copy)
+        with new.open("rb") as file:
+            os.fsync(file.fileno())
+        new.replace(path)

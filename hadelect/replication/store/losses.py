@@ -1,0 +1,236 @@
+"""Measures what a new version lacks. core/replication/accidents.py judges the result."""
+
+import contextlib
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Iterator
+from functools import cached_property
+from itertools import islice
+
+from hadelect.core.replication.accidents import (
+    NOTABLE_SHARE,
+    Losses,
+    Shrunk,
+    has_collapsed,
+    is_mass_deletion,
+)
+from hadelect.replication.files.catalog import Draft, Row, VersionRow
+from hadelect.replication.files.disk import GoneError
+from hadelect.replication.files.file_tree import inode_in
+from hadelect.replication.files.manifest import BlockRef, Kind
+from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
+
+SECOND_NS = 1_000_000_000
+COMPRESSED = (b".gz", b".bz2", b".xz", b".zst", b".lz4")
+MOST_COMPARED = 20  # So many files with a longer name are compared with one that has shrunk.
+
+
+def recent_versions(parts: StoreParts) -> list[VersionRow]:
+    """Return the held version, then those that were held in the seconds before it.
+
+    One `rm -rf` may take many versions.
+    """
+    held = parts.catalog.live_number
+    recent: list[VersionRow] = []
+    for version in parts.catalog.versions():
+        # Counted from the held one, not from now: a snapshot may fail for long for lack of room.
+        if recent and (
+            recent[-1].taken_at < recent[0].taken_at - MIN_KEPT_SECONDS
+            or version.line.last_break != recent[0].line.last_break
+        ):
+            break
+        recent += [version] if version.id <= held else []
+    return recent
+
+
+def fullest_recent(parts: StoreParts) -> VersionRow:
+    """Return the last version before a deletion began. A version must be held."""
+    recent = recent_versions(parts)
+
+    def intact(version: VersionRow) -> int:
+        return version.entries - len(_emptied(parts, recent[-1].id, version.id))
+
+    return max(recent, key=intact)
+
+
+def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, bytes, int]]:
+    """Find the empty files of version `number` that had content in version `since` or later.
+
+    Returns the root and the path of each, and a version in which it had its last content.
+    """
+    return parts.catalog.db.execute(
+        "SELECT new.root, new.path, max(old.born) FROM entries new INDEXED BY entries_born "
+        "CROSS JOIN entries old ON old.root = new.root AND old.path = new.path "
+        "WHERE new.born > ?1 AND new.born <= ?2 AND new.died > ?2 AND new.kind = ?3 "
+        "AND new.size = 0 AND old.died > ?1 AND old.died <= new.born AND old.kind = ?3 "
+        "AND old.size > 0 GROUP BY new.id",
+        (since, number, Kind.FILE),
+    ).fetchall()
+
+
+class Inodes:
+    """Remembers the inodes of the largest files, to tell a truncated file from a replaced one.
+
+    The catalog does not know the inode of a file that was being written when it was read.
+    """
+
+    def __init__(self, parts: StoreParts) -> None:
+        self._parts = parts
+        self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
+
+    def note(self, draft: Draft, least: int) -> None:
+        """Remember the changed files of a draft that have at least so many bytes."""
+        query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
+        for root, path in draft.db.execute(query, (draft.number, least)).fetchall():
+            self._known.append(((draft.number, root, path), self._now(root, path)))
+
+    def is_replaced(self, row: Row) -> bool:
+        """Return whether another file is in the place of this one, or may be."""
+        sign = row.sign(self._parts.catalog.live)
+        was = inode_in(sign) if sign else dict(self._known).get((row.born, row.root, row.path))
+        return was != self._now(row.root, row.path)
+
+    def _now(self, root: int, path: bytes) -> int:
+        with contextlib.suppress(OSError):
+            if found := self._parts.roots[root].live.stat(path):
+                return found.st_ino
+        return 0
+
+
+class LossFinder:
+    """Compares a draft with the recent versions. A version must be held. Raises OSError."""
+
+    def __init__(self, parts: StoreParts, draft: Draft, inodes: Inodes) -> None:
+        self._parts, self._draft, self._rows = parts, draft, draft.rows
+        self._inodes = inodes
+        self._recent = recent_versions(parts)
+        self._held = self._recent[0]
+        self._notable = int(NOTABLE_SHARE * self._held.size)
+        inodes.note(draft, self._notable)
+
+    def losses(self) -> Losses:
+        largest = max(self._recent, key=lambda version: version.entries)
+        gone = largest.entries - self._draft.entries
+        return Losses(
+            entries=largest.entries,
+            gone=gone,
+            is_top_gone=is_mass_deletion(largest.entries, gone) and self._is_top_gone(largest),
+            shrunk=tuple(map(self._described, self._shrunk())),
+            is_rolled_back=self._is_rolled_back(),
+        )
+
+    def lost_rows(self) -> Iterator[Row]:
+        """Yield the files of recent versions that are gone or have shrunk in the draft."""
+        for version in self._recent:
+            for row in self._rows.only_in(version.id, self._draft.number):
+                now = self._draft.at(row.root, row.path)
+                if row.size and (now is None or 2 * now.size < row.size):
+                    yield row
+
+    def _is_top_gone(self, before: VersionRow) -> bool:
+        top = gone = 0
+        for root in range(len(self._parts.roots)):
+            for row in self._rows.below(before.id, root, b""):
+                now = self._draft.at(row.root, row.path)
+                is_gone = now is None or now.kind != row.kind
+                if is_gone and row.kind == Kind.DIRECTORY:
+                    return True
+                top, gone = top + 1, gone + is_gone
+        return 2 * gone > top
+
+    def _is_rolled_back(self) -> bool:
+        """A file has other content and an older time, which is not the time of its last change.
+
+        So `rsync -a`, `cp -a` and `tar x` leave it. A write after the clock was set back does not.
+        If the scheduler then renames that file, the time before lies after the change.
+        """
+        older = self._changed("new.digest != old.digest AND new.mtime_ns < old.mtime_ns")
+        for old in older:
+            found = self._parts.roots[old.root].live.stat(old.path)
+            if found and found.st_ctime_ns >= max(old.mtime_ns, found.st_mtime_ns + SECOND_NS):
+                return True
+        return False
+
+    def _changed(self, condition: str) -> Iterator[Row]:
+        """Yield the files of the held version whose change in the draft meets the condition."""
+        found = self._draft.db.execute(
+            "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
+            "ON new.root = old.root AND new.path = old.path "
+            "WHERE new.born = ?1 AND old.born <= ?2 AND old.died > ?2 AND new.kind = ?3 "
+            f"AND old.kind = ?3 AND {condition}",
+            (self._draft.number, self._held.id, Kind.FILE),
+        )
+        for root, path in found.fetchall():
+            if row := self._rows.at(self._held.id, root, path):
+                yield row
+
+    # --- Files that have shrunk ---
+
+    def _shrunk(self) -> Iterator[Row]:
+        """Yield each such file as it was before.
+
+        A busy scheduler appends to an emptied journal before we see it empty. So a file with a
+        notable share of the state may also count if it has lost more than half of its length.
+        """
+        for root, path, number in _emptied(self._parts, self._recent[-1].id, self._draft.number):
+            if row := self._rows.at(number, root, path):
+                yield row
+        halved = f"new.size > 0 AND 2 * new.size < old.size AND old.size >= {self._notable}"
+        yield from filter(self._is_cut, self._changed(halved))
+
+    def _is_cut(self, old: Row) -> bool:
+        now = self._draft.at(old.root, old.path)
+        query = "SELECT 1 FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2 LIMIT 2"
+        is_only = len(self._draft.db.execute(query, (self._held.id, Kind.FILE)).fetchall()) == 1
+        size = now.size if now else 0
+        return has_collapsed(old.size, size, is_only=is_only) or self._is_journal(old)
+
+    def _is_journal(self, row: Row) -> bool:
+        """Return whether the last change that we know of has appended to this file."""
+        number = self._draft.db.execute(
+            "SELECT max(born) FROM entries WHERE root = ? AND path = ? AND died <= ? AND size != ?",
+            (row.root, row.path, row.born, row.size),
+        ).fetchone()[0]
+        before = self._rows.at(number, row.root, row.path) if number else None
+        return before is not None and before.size < row.size and self._begin_alike(before, row)
+
+    def _described(self, old: Row) -> Shrunk:
+        now = self._draft.at(old.root, old.path)
+        return Shrunk(
+            share=old.size / max(self._held.size, old.size),
+            is_new=old.died > self._held.id,
+            is_empty=now is None or not now.size,
+            is_replaced=self._inodes.is_replaced(old),
+            is_rotated=self._is_rotated(old),
+        )
+
+    def _is_rotated(self, old: Row) -> bool:
+        """Example: `a.log` has become `a.log.1`, `old/a.log-20300101` or `a.log.1.gz`."""
+        name = _name_of(old)
+        first = bisect_right(self._written, name, key=_name_of)
+        for new in islice(self._written, first, first + MOST_COMPARED):
+            if _name_of(new).startswith(name) and (
+                new.path.endswith(COMPRESSED) or self._begin_alike(old, new)
+            ):
+                return True
+        return False
+
+    @cached_property
+    def _written(self) -> list[Row]:
+        """The files that got their content in the last seconds, sorted by name."""
+        rows = self._rows.only_in(self._draft.number, self._recent[-1].id)
+        return sorted((row for row in rows if row.size), key=_name_of)
+
+    def _begin_alike(self, one: Row, other: Row) -> bool:
+        try:
+            short, long = sorted(map(self._first_block, (one, other)), key=len)
+        except GoneError:
+            return False
+        return bool(short) and long.startswith(short)
+
+    def _first_block(self, row: Row) -> bytes:
+        return self._parts.reader.read(row.born, BlockRef(row.root, row.path, 0))
+
+
+def _name_of(row: Row) -> bytes:
+    return row.path.rpartition(b"/")[2]

@@ -1,0 +1,265 @@
+"""Measures the disks and frees room on them, as core/replication/room.py says.
+
+To drop an old version, only its packs are deleted. That needs neither room nor a transaction, so it
+works on a full disk and in the middle of other work. The next pruning removes it from the catalog.
+"""
+
+import os
+from collections.abc import Callable, Collection
+from enum import Enum, auto
+from functools import partial
+from pathlib import Path
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication import room
+from hadelect.core.replication.room import MIB, Disk
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import DISK_PAGE, Packs
+from hadelect.replication.files.catalog import NOTHING, Catalog, Rows
+from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
+from hadelect.replication.files.file_tree import Root
+from hadelect.replication.files.manifest import BLOCK, RUN
+from hadelect.replication.store.saved_copies import (
+    SavedCopies,
+    SavedCopy,
+    Source,
+    room_for,
+    taken_by,
+)
+from hadelect.replication.store.shadow import PACK_STEP, Shadow
+
+
+class Patch(Enum):
+    """The work for which the shadow is changed."""
+
+    SNAPSHOT = auto()
+    FETCH = auto()
+    CATCH_UP = auto()
+    RESTORE = auto()  # A restore or a repair, which reads from the packs.
+
+
+@frozen_struct
+class RoomReport:
+    warnings: tuple[str, ...]  # There is one for each disk on which room is short.
+    dropped_versions: int  # So many old versions were dropped since the last report, …
+    deleted_copies: tuple[str, ...]  # … and these saved copies were deleted.
+
+
+class Room:
+    """Its methods raise OSError."""
+
+    def __init__(
+        self, catalog: Catalog, roots: list[Root], packs: Packs, copies: SavedCopies
+    ) -> None:
+        self._catalog, self._roots, self._packs, self._copies = catalog, roots, packs, copies
+        copies.make_room = self._for_copy
+        self._store = packs.directory  # This descriptor stands for the disk of HAD_STATE_DIR.
+        self._largest: tuple[int, list[int]] = (-1, [])  # The state's size, and the answer.
+        self._dropped_versions = 0
+        self._deleted_copies: list[str] = []
+        self.pins: Collection[int] = ()  # Peers are reading these versions.
+        self.spared_versions: set[int] = set()  # The running work needs these versions …
+        self.spared_copies: set[str] = set()  # … and these saved copies.
+
+    # --- Before something is written ---
+
+    def for_pack(self, size: int) -> bool:
+        """Return whether the newest pack may grow to this size. Older versions make way for it."""
+        if self._drop_versions(partial(room.bytes_lacking, size=min(size, PACK_STEP))):
+            return True
+        return room.is_small_pack(self._measure(self._store), size)
+
+    def has_plenty_for(self, source: Source) -> bool:
+        """Return whether this copy can be saved without making room short."""
+        found = self._measure(self._store)
+        is_ample = found.free - source.size >= max(found.ample, room.LEAST_AFTER_COPY)
+        return is_ample and not room.inodes_lacking(found, source.count)
+
+    def _for_copy(self, source: Source) -> None:
+        """Make room for a saved copy. Raises NoRoomToSaveError.
+
+        Nothing is deleted if that cannot be enough: the old versions may be the only way back.
+        """
+
+        def lacking(found: Disk) -> int:
+            return room.bytes_lacking_for_copy(found, source.size)
+
+        missing = lacking(self._measure(self._store))
+        if not missing or missing <= self._freeable(self._first_needed()):
+            self._free(lacking, source.count)
+        found = self._measure(self._store)
+        if missing := lacking(found):
+            why = f"{_megabytes(missing)} more must be free"
+        elif missing := room.inodes_lacking(found, source.count):
+            why = f"{missing} more inodes must be free"
+        else:
+            return
+        raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
+
+    def for_patch(self, shadow: Shadow, patch: Patch) -> None:
+        """Make room for what the shadow grows by. Raises StoreError.
+
+        Nothing is deleted if that cannot be enough.
+        """
+        _, entries, size = self._newest()
+        most = size + entries * DISK_PAGE
+        is_own = patch in {Patch.SNAPSHOT, Patch.RESTORE}
+        for device, root in {_device(root.parent): root for root in self._roots}.items():
+            if not room.bytes_lacking(replace(_statvfs(root.parent), largest_file=size), most):
+                continue
+            shares = patch in {Patch.SNAPSHOT, Patch.CATCH_UP} and disk.can_clone(root.parent)
+            growth = self._growth(shadow, device, shares=shares)
+            fits = partial(room.may_grow, growth=growth, is_own=is_own)
+            if device == _device(self._store):
+                needed = self._first_needed() if patch is Patch.RESTORE else shadow.number
+                self._free_for_shadow(growth, fits, needed)
+            if not fits(found := self._measure(root.parent)):
+                raise StoreError(
+                    f"the second copy of {root.path} needs {_megabytes(growth)} more, and its disk"
+                    f" has only {_megabytes(found.free)} free: make room there"
+                )
+
+    def _free_for_shadow(self, growth: int, fits: Callable[[Disk], bool], needed: int) -> None:
+        """All versions before `needed` may be given up, even the one that the shadow has now."""
+        lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
+        if not fits(found) and not fits(replace(found, free=found.free + self._freeable(needed))):
+            return
+        if self._drop_versions(lacking):
+            return
+        found, packed = self._measure(self._store), self._packs.bytes_before(needed)
+        if packed and not room.is_small_pack(found, packed):
+            self._drop_before(needed)
+        self._free(lacking)
+
+    def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> int:
+        """`shares` means that large files will share their blocks with the live ones."""
+        here = [_device(root.parent) == device for root in self._roots]
+        growth = -sum(
+            taken_by(shadow.trees[root], path) for root, path, _ in shadow.unwanted() if here[root]
+        )
+        for row in shadow.wanted():
+            if here[row.root] and not (shares and row.size >= RUN * BLOCK):
+                needed = room_for(shadow.rows, shadow.number, row)
+                growth += max(0, needed - taken_by(shadow.trees[row.root], row.path))
+        return growth
+
+    # --- From time to time: others fill the disk, too ---
+
+    def check(self) -> RoomReport:
+        """Free the floor of the disk of HAD_STATE_DIR, and say where room is short."""
+        self._free(lambda found: room.bytes_lacking(found, 0))
+        places = [(root.parent, root.path.parent) for root in self._roots]
+        places.append((self._store, self._copies.path.parent))
+        disks = {_device(fd): (self._measure(fd), path) for fd, path in places}
+        warnings = [_warning(*one) for one in disks.values() if one[0].free < one[0].ample]
+        report = RoomReport(tuple(warnings), self._dropped_versions, tuple(self._deleted_copies))
+        self._dropped_versions, self._deleted_copies = 0, []
+        return report
+
+    # --- Freeing ---
+
+    def _free(self, lacking: Callable[[Disk], int], entries: int = 0) -> None:
+        """Delete what may be deleted, until no bytes are lacking and so many entries fit."""
+
+        def is_enough() -> bool:
+            found = self._measure(self._store)
+            return not lacking(found) and not (entries and room.inodes_lacking(found, entries))
+
+        self._drop_versions(lacking)
+        for copy in () if is_enough() else self._deletable():
+            self._copies.forget(copy.name)
+            self._deleted_copies.append(copy.name)
+            if is_enough():
+                return
+
+    def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
+        """Drop the oldest versions until no bytes are lacking. Return whether that was reached."""
+        if not lacking(self._measure(self._store)):
+            return True
+        first = self._first_needed()
+        numbers = [one.id for one in reversed(self._catalog.versions()) if one.id <= first]
+        for following in [number for number in numbers if number >= self._packs.whole_from][1:]:
+            self._drop_before(following)
+            if not lacking(self._measure(self._store)):
+                return True
+        return False
+
+    def _drop_before(self, number: int) -> None:
+        self._packs.give_up_before(number)
+        self._packs.drop_before(number)
+        self._dropped_versions += 1
+
+    def _first_needed(self) -> int:
+        """Return the oldest version that must stay. It needs the packs of all later ones."""
+        sides = self._catalog.version_of(0), self._catalog.version_of(1)
+        needed = (*sides, *tuple(self.pins), *self.spared_versions)
+        return min(filter(None, needed), default=0)
+
+    def _deletable(self) -> list[SavedCopy]:
+        """Return the copies without an alarm, oldest first; those that an operator caused last."""
+        copies = [one for one in self._copies.all() if not one.alarms]
+        copies = [one for one in copies if one.name not in self.spared_copies]
+        return sorted(copies, key=lambda copy: copy.series is None)
+
+    def _freeable(self, needed: int) -> int:
+        copies = sum(map(self._copies.taken_by, self._deletable()))
+        return copies + self._packs.bytes_before(needed)
+
+    # --- Measuring ---
+
+    def _measure(self, fd: int) -> Disk:
+        device = _device(fd)
+        sizes = zip(self._roots, self._largest_files(), strict=True)
+        largest = max((size for root, size in sizes if _device(root.parent) == device), default=0)
+        return replace(_statvfs(fd), largest_file=largest)
+
+    def _largest_files(self) -> list[int]:
+        """Return the bytes that the largest file of each root takes, without its holes.
+
+        The search reads the whole catalog, so it is repeated only when the state's size has changed
+        by more than one percent.
+        """
+        (number, _, size), (measured, largest) = self._newest(), self._largest
+        if not largest or abs(size - measured) * 100 > measured:
+            largest = [self._largest_file(number, index) for index in range(len(self._roots))]
+            self._largest = size, largest
+        return largest
+
+    def _newest(self) -> tuple[int, int, int]:
+        """Return number, entries and size of the newest version whose entries are all known."""
+        query = "SELECT id, entries, size FROM versions WHERE size NOTNULL ORDER BY id DESC LIMIT 1"
+        number, entries, size = self._catalog.db.execute(query).fetchone() or (NOTHING, 0, 0)
+        return number, entries, size
+
+    def _largest_file(self, number: int, root: int) -> int:
+        rows = Rows(self._catalog)
+        query = "SELECT path, max(size) FROM entries WHERE root = ?1 AND born <= ?2 AND died > ?2"
+        path, _ = self._catalog.db.execute(query, (root, number)).fetchone()
+        row = rows.at(number, root, path) if path is not None else None
+        return room_for(rows, number, row) if row is not None else 0
+
+
+def _statvfs(fd: int) -> Disk:
+    found = os.fstatvfs(fd)
+    size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
+    if not size:  # The file system has no limit, or does not tell it.
+        size = free = 1 << 62
+    return Disk(size, free, 0, found.f_files, found.f_favail)
+
+
+def _device(fd: int) -> int:
+    return os.fstat(fd).st_dev
+
+
+def _megabytes(size: int) -> str:
+    return f"{-(-size // MIB)} MiB"
+
+
+def _warning(found: Disk, path: Path) -> str:
+    """The text leaves out how much is free, because it would then change all the time."""
+    wanted = float(f"{found.ample / MIB:.2g}")
+    return (
+        f"room is short on the disk of {path}: less than about {wanted:.10g} MiB are free. Make"
+        " room there or lower REPLICATION_KEEP. Otherwise hadelect drops old versions, and then"
+        " saved copies without an alarm"
+    )

@@ -1,0 +1,105 @@
+"""The arithmetic of room on a disk, and the guesses about what a version has lost."""
+
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import accidents, room, saving
+from hadelect.core.replication.accidents import Losses, Shrunk
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.room import MIB, Disk, Series
+from hadelect.core.versions import BreakCause
+from hadelect.core.vocabulary import Millis
+
+VANISHED, ROLLED_BACK = BreakCause.VANISHED, BreakCause.ROLLED_BACK
+SMALL, ROTATED = Shrunk(0.01), Shrunk(0.01, is_rotated=True)
+VAR = Disk(size=1920 * MIB, free=500 * MIB, largest_file=200 * MIB, inodes=3200, free_inodes=150)
+
+
+@pytest.mark.parametrize(
+    ("losses", "cause", "has_shrunk"),
+    [
+        (Losses(100), None, False),
+        (Losses(100, 75, is_top_gone=True), VANISHED, False),
+        (Losses(100, 74, is_top_gone=True), None, False),
+        (Losses(20, 19, is_top_gone=True), None, False),
+        (Losses(100, 90), None, False),
+        (Losses(100, is_rolled_back=True), ROLLED_BACK, False),
+        (Losses(100, shrunk=(SMALL,) * 4), None, False),
+        (Losses(100, shrunk=(SMALL,) * 5), VANISHED, True),
+        (Losses(100, shrunk=(replace(SMALL, is_new=False),) * 5), None, False),
+        (Losses(100, shrunk=(ROTATED,) * 5), None, True),
+        (Losses(100, shrunk=(replace(ROTATED, is_new=False),) * 5), None, False),
+        (Losses(1, shrunk=(Shrunk(1),)), VANISHED, True),
+        (Losses(1, shrunk=(Shrunk(1, is_empty=False),)), VANISHED, True),
+        (Losses(1, shrunk=(Shrunk(1, is_empty=False, is_replaced=True),)), None, True),
+        (Losses(3, shrunk=(Shrunk(0.3),)), None, True),
+    ],
+)
+def test_what_alarms_and_what_is_only_saved(
+    losses: Losses, cause: BreakCause | None, has_shrunk: bool
+) -> None:
+    assert (accidents.accident_in(losses), accidents.has_shrunk_much(losses)) == (cause, has_shrunk)
+
+
+def test_only_a_large_file_or_the_only_one_collapses() -> None:
+    assert accidents.has_collapsed(MIB, 100, is_only=False)
+    assert accidents.has_collapsed(101, 10, is_only=True)
+    assert not accidents.has_collapsed(100, 10, is_only=True)
+    assert not accidents.has_collapsed(MIB - 1, 1, is_only=False)
+
+
+def test_only_a_guessed_cause_with_many_alarms_is_a_habit() -> None:
+    alarms = [VANISHED, BreakCause.EDITED, None] * accidents.HABIT
+    assert accidents.is_habit(VANISHED, alarms)
+    assert not accidents.is_habit(VANISHED, alarms[1:])
+    assert not any(accidents.is_habit(it, alarms) for it in (ROLLED_BACK, BreakCause.EDITED, None))
+
+
+@pytest.mark.parametrize(
+    ("parted_ms", "concern"),
+    [(None, Concern.LEFTOVER), (31_000, Concern.LEFTOVER), (31_001, Concern.ALARM)],
+)
+def test_writes_long_after_two_states_parted_alarm(
+    parted_ms: Millis | None, concern: Concern
+) -> None:
+    how = saving.after_last_write(Save("", Concern.LEFTOVER, parted_ms), written_ms=1000)
+    assert how.concern is concern
+    assert saving.is_enough(Concern.KEPT, how) is (concern is Concern.LEFTOVER)
+
+
+def test_the_floor_has_room_for_the_largest_file() -> None:
+    assert (VAR.reserve, VAR.floor, VAR.ample) == (60 * MIB, 260 * MIB, 460 * MIB)
+    assert Disk(1 << 40, 0).ample == 2 * room.MOST_RESERVE
+    assert [room.bytes_lacking(VAR, size * MIB) for size in (1, 240, 241)] == [0, 0, MIB]
+    assert room.bytes_lacking_for_copy(VAR, 241 * MIB) == MIB
+    assert room.bytes_lacking_for_copy(Disk(32 * MIB, 16 * MIB), MIB) == MIB
+    assert [room.inodes_lacking(VAR, entries) for entries in (50, 51)] == [0, 1]
+    assert room.inodes_lacking(replace(VAR, inodes=0, free_inodes=0), 51) == 0
+    assert [room.is_small_pack(VAR, size * MIB) for size in (7, 8)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("free", "growth", "leader", "standby"),
+    [
+        (500, 440, True, True),
+        (500, 441, False, False),
+        (40, 20, True, True),
+        (40, 21, False, False),
+        (10, 1, True, False),
+        (0, 0, True, True),
+    ],
+)
+def test_the_second_copy_never_takes_the_last_room(
+    free: int, growth: int, leader: bool, standby: bool
+) -> None:
+    disk = replace(VAR, free=free * MIB)
+    found = [room.may_grow(disk, growth * MIB, is_own=is_own) for is_own in (True, False)]
+    assert found == [leader, standby]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "kept"), [([], 0), ([1] * 99, 64), ([30 * MIB] * 3, 2), ([900 * MIB, 1], 1)]
+)
+def test_precautions_are_limited_by_their_room(sizes: list[int], kept: int) -> None:
+    assert room.count_kept(Series.PRECAUTION, sizes) == kept
+    assert room.count_kept(Series.LEFTOVER, sizes) == room.NEWEST_KEPT

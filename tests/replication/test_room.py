@@ -1,0 +1,226 @@
+"""The store does not fill a disk: it warns, drops old versions, then copies without an alarm."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.replication.room import MIB, RESERVE_SHARE
+from hadelect.core.versions import BreakCause
+from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
+from tests.replication.machines import (
+    ALARM,
+    KEPT,
+    Member,
+    concerns,
+    files_of,
+    follow,
+    replace_files,
+    same,
+    saved_files,
+    send,
+)
+from tests.replication.test_small_disks import in_a_namespace, mount
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system: needs root")
+DISK = 32 * MIB
+RESERVE = DISK // RESERVE_SHARE
+
+
+def on_a_small_disk(place: Path) -> Member:
+    member = Member(mount(place / "small", options=b"size=%d" % DISK))
+    member.store.keep = 10
+    return member
+
+
+def free(member: Member) -> int:
+    return shutil.disk_usage(member.path).free
+
+
+def leave_free(member: Member, size: int) -> None:
+    """Somebody else takes the rest of the disk."""
+    others = member.path / "others"
+    others.unlink(missing_ok=True)
+    with others.open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, free(member) - size)
+
+
+def rewrite(member: Member, size: int = MIB) -> None:
+    """As HTCondor writes its job_queue.log anew."""
+    (member.path / "new").write_bytes(os.urandom(size))
+    (member.path / "new").replace(member.queue)
+
+
+def names(member: Member) -> list[str]:
+    return [str(one.line.version) for one in member.store.versions()]
+
+
+@needs_root
+@pytest.mark.parametrize("role", ["leader", "standby"])
+def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, role: str) -> None:
+    """Each version that is still listed can be restored, also after a restart."""
+
+    def story() -> None:
+        small = on_a_small_disk(place)
+        leader = small if role == "leader" else Member(place / "leader")
+        leave_free(small, 8 * MIB)
+        contents = {}
+        for _ in range(8):
+            rewrite(leader)
+            leader.snap() if leader is small else follow(leader, small)
+            contents[names(small)[0]] = files_of(small)
+            assert free(small) >= RESERVE + MIB // 2
+        report = small.store.check_room()
+        assert report.dropped_versions
+        assert "room is short" in report.warnings[0]
+        leave_free(small, RESERVE + MIB // 2)
+        small.store.check_room()
+        listed = names(small)
+        small.reopen()
+        assert names(small) == listed
+        assert 1 < len(listed) < 5
+        (small.path / "others").unlink()
+        assert not small.store.check_room().warnings
+        small.store.restore(small.store.versions()[-1].line.version, small.line_of(2))
+        assert files_of(small) == contents[listed[-1]]
+
+    in_a_namespace(story)
+
+
+def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
+    """The small member has an old version, a copy with an alarm and one without, of 1 MiB each."""
+    leader, small = Member(place / "leader"), on_a_small_disk(place)
+    rewrite(leader)
+    follow(leader, small)
+    for how in (ALARM, KEPT):
+        rewrite(leader)
+        leader.snap()
+        replace_files(leader, small, held=how)
+        while small.store.catch_up():
+            pass
+    assert (names(small), concerns(small)) == (
+        ["1.3", "1.2", "1.1"],
+        {"1.1": "alarm", "1.2": "kept"},
+    )
+    return leader, small
+
+
+@needs_root
+def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
+    def story() -> None:
+        _, small = with_versions_and_copies(place)
+        for size, versions, copies in (
+            (RESERVE + 3 * MIB // 2, ["1.3", "1.2", "1.1"], ["1.1", "1.2"]),
+            (RESERVE + MIB // 2, ["1.3", "1.2"], ["1.1", "1.2"]),
+            (0, ["1.3"], ["1.1"]),
+        ):
+            leave_free(small, size)
+            assert small.store.check_room().warnings
+            assert (names(small), list(concerns(small))) == (versions, copies)
+
+    in_a_namespace(story)
+
+
+@needs_root
+@pytest.mark.parametrize("enough", [True, False])
+def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: bool) -> None:
+    def story() -> None:
+        _, small = with_versions_and_copies(place)
+        before = files_of(small)
+        small.queue.write_bytes(b"edited")
+        leave_free(small, 29 * MIB // 2 if enough else 13 * MIB)
+        if enough:
+            small.store.snapshot(small.line_of(2), gap=BreakCause.EDITED)
+            assert concerns(small) == {"1.1": "alarm", "1.3": "alarm"}
+            assert saved_files(small, "1.3") == before
+            return
+        with pytest.raises(NoRoomToSaveError, match="MiB more must be free"):
+            small.store.snapshot(small.line_of(2), gap=BreakCause.EDITED)
+        assert (len(names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
+
+    in_a_namespace(story)
+
+
+@needs_root
+@pytest.mark.parametrize("source", ["copy", "version"])
+def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str) -> None:
+    def story() -> None:
+        _, small = with_versions_and_copies(place)
+        name = "1.2" if source == "copy" else "1.1"
+        wanted = name if source == "copy" else small.store.versions()[-1].line.version
+        files = saved_files(small, name)
+        leave_free(small, 29 * MIB // 2)
+        with pytest.raises(NoRoomToSaveError):
+            small.store.restore(wanted, small.line_of(2))
+        leave_free(small, RESERVE)
+        small.store.restore(wanted, small.line_of(2), unsaved=True)
+        assert files_of(small) == files
+
+    in_a_namespace(story)
+
+
+@needs_root
+def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
+    """One that fits only without the old versions is installed."""
+
+    def story() -> None:
+        leader, small = with_versions_and_copies(place)
+        leave_free(small, 3 * MIB)
+        leader.spool.mkdir()
+        for number in range(4):
+            (leader.spool / str(number)).write_bytes(os.urandom(2 * MIB))
+        leader.snap()
+        with pytest.raises(StoreError, match=r"needs 9 MiB more.*make room"):
+            send(leader, small)
+        assert (len(names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
+        for number in range(2):
+            (leader.spool / str(number)).unlink()
+        leader.snap()
+        replace_files(leader, small)
+        assert same(leader, small)
+        assert list(concerns(small)) == ["1.1"]
+        assert free(small) >= RESERVE
+
+    in_a_namespace(story)
+
+
+@needs_root
+def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Path) -> None:
+    """So its scheduler can move to another member. A precaution does not hold it up."""
+
+    def story() -> None:
+        small, standby = on_a_small_disk(place), Member(place / "standby")
+        rewrite(small)
+        small.spool.mkdir()
+        logs = [small.spool / f"{number}.log" for number in range(5)]
+        for log in logs:
+            log.write_bytes(b"a line")
+        before = small.snap()
+        leave_free(small, RESERVE // 2)
+        for log in logs:
+            log.rename(f"{log}.1")
+            log.touch()
+        small.snap()
+        send(small, standby, before)
+        replace_files(small, standby)
+        assert same(small, standby)
+        assert concerns(small) == {}
+
+    in_a_namespace(story)
+
+
+@pytest.mark.parametrize("part", ["", "packs", "aside", "catalog.sqlite"])
+def test_a_deleted_store_continues_its_version_after_a_restart(source: Member, part: str) -> None:
+    source.snap()
+    source.queue.write_bytes(b"changed")
+    source.snap()
+    path = source.path / "replication" / part
+    shutil.rmtree(path) if path.is_dir() else path.unlink()
+    for work in (source.snap, source.store.check_room):
+        with pytest.raises(ParentReplacedError, match="replication or a part of it was deleted"):
+            work()
+    source.reopen()
+    assert names(source) == (["1.2"] if part in {"", "packs"} else ["1.2", "1.1"])
+    source.queue.write_bytes(b"changed again")
+    assert str(source.snap().version) == "1.3"
