@@ -611,7 +611,7 @@ def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
     member = running(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, forgotten_term=257)))
     assert leader_update(RULES, member.state).term == 320
-    assert standing_of(RULES, member.state, member.now).known_term == 257
+    assert standing_of(RULES, member.state, member.now).known_term == 320
 
 
 def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
