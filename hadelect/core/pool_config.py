@@ -136,14 +136,29 @@ def settings_of(rules: Rules) -> PoolSettings:
 def settings_with(
     config: PoolConfig, members: tuple[Name, ...], witnesses: tuple[Name, ...], lease_ms: Millis
 ) -> PoolSettings:
-    """New settings: who stays keeps its seat, others get the lowest ones that are free."""
+    """Return the settings with these lists. A member that stays has the same seat as before."""
     taken = dict(zip(config.now.voters, config.now.seats, strict=True))
-    free = iter([seat for seat in range(TERM_STRIDE) if seat not in taken.values()])
-    seats = tuple([taken[name] if name in taken else next(free) for name in members + witnesses])
+    for name in members + witnesses:
+        if name not in taken:
+            taken[name] = seat_for(name, list(taken.values()))
+    seats = tuple([taken[name] for name in members + witnesses])
     hold = config.now.hold
     return PoolSettings(
         members, witnesses, seats, lease_ms, hold if hold and hold.holder in members else None
     )
+
+
+def seat_for(name: Name, taken: list[int]) -> int:
+    """Return a free seat for a new member. The seat depends on the name, not on who has left.
+
+    A removed member may still use its seat: in mode none it leads on beyond a split. If a newcomer
+    got that seat, both would lead under one term, and give one number to two versions. So newcomers
+    sit in the upper half, away from the first members. Names that differ in one digit get different
+    seats, even if two sides of a split choose them.
+    """
+    half = TERM_STRIDE // 2
+    first = half + sum(name.encode()) % half
+    return next(seat for seat in (*range(first, TERM_STRIDE), *range(first)) if seat not in taken)
 
 
 def id_of(config: PoolConfig | None) -> ConfigId:
