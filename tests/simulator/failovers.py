@@ -1,7 +1,11 @@
-"""`python -m tests.simulator.failovers DAYS`: how many ordinary failovers need an operator.
+"""`python -m tests.simulator.failovers DAYS [double]` counts the failovers that need an operator.
 
-Prints a line for each one that waited for `--accept-loss`, then a summary. The faults depend only
-on the seed, and this file also runs in the simulator of 0.2.0: so two releases can be compared.
+It prints a line for each failover that waited for `--accept-loss`, and then a summary. A question
+was needless if the start then lost no more than REPLICATION_MAX_LAG. With `double`, another fault
+comes before the leader is lost.
+
+The faults depend only on the seed, and this file also runs in the simulators of earlier releases.
+So two releases can be compared.
 """
 
 import sys
@@ -17,7 +21,13 @@ from tests.simulator.world import REAL_CORE, World, pool_of
 
 FAILOVERS = 5  # On one day.
 FAULTS = ("power", "power and replication", "cut", "crash", "shutdown", "handover", "blackout")
+FIRST_FAULTS = (
+    *("standby off", "standby cut", "standby's replication frozen", "leader's replication frozen"),
+    *("power", "cut", "crash", "shutdown", "handover"),
+)
 PATIENCE_MS = 25_000  # Then the operator consents.
+LOOK_MS = 100
+NEEDLESS = "needless"
 
 
 def strike(pool: Pool, leader: Name, fault: str) -> None:
@@ -42,48 +52,118 @@ def strike(pool: Pool, leader: Name, fault: str) -> None:
             world.at(world.now + 12_000, world.machines[name].power_on)
 
 
-def runs_scheduler(world: World) -> bool:
-    return any(machine.tree is not None for machine in world.machines.values())
-
-
-def waits_for_consent(pool: Pool) -> bool:
-    """Fails if something else keeps the scheduler from starting."""
+def strike_first(pool: Pool, leader: Name, standby: Name, fault: str) -> None:
+    """Cause the first one of two faults."""
     world = pool.world
-    if runs_scheduler(world):
-        return False
-    for side in pool.sides.values():
-        accept(side)
-    world.run_for(PATIENCE_MS)
-    assert runs_scheduler(world), "\n".join(world.log[-30:])
-    return True
+    if fault == "standby off":
+        world.machines[standby].power_off()
+    elif fault == "standby cut":
+        others = [name for name in world.names if name != standby]
+        world.cut([link for other in others for link in ((standby, other), (other, standby))])
+    elif fault in ("standby's replication frozen", "leader's replication frozen"):
+        daemon = pool.daemon_of(standby if fault.startswith("standby") else leader)
+        assert daemon is not None
+        daemon.sigstop()
+    else:
+        strike(pool, leader, fault)
 
 
-def day(seed: int) -> list[str]:
-    """The faults after which an operator had to consent."""
-    dice = Random(seed)
-    faults = ReplicaFaults(
-        max_lag_ms=Millis(dice.choice((10_000, 30_000, 300_000))),
-        write_ms=(200, dice.choice((1_500, 15_000, 100_000))),
-        transfer_ms=(2, dice.choice((10, 500))),
-    )
-    mode = dice.choice((Arbitration.NONE, Arbitration.MAJORITY))
-    size, witnesses = dice.choice(((3, 0), (2, 1)))
-    world = World(replicated(pool_of(size, witnesses, mode), faults), seed, Faults(), REAL_CORE)
-    pool, asked = replicate(world, faults), []
-    for _ in range(FAILOVERS):
-        world.heal()
-        for machine in world.machines.values():
+def mend(pool: Pool, but: Name | None = None) -> None:
+    pool.world.heal()
+    for name, machine in pool.world.machines.items():
+        if name != but:
             machine.power_on()
             machine.start_service()
-        world.run_for(dice.randint(12_000, 20_000))
-        (leader,), fault = world.leaders(), dice.choice(FAULTS)
-        strike(pool, leader, fault)
-        world.run_for(PATIENCE_MS + dice.randint(0, 15_000))
-        asked += [fault] if waits_for_consent(pool) else []
-    return asked
+    for side in pool.sides.values():
+        if side.daemon is not None:
+            side.daemon.sigcont()
+
+
+class Day:
+    """One pool lives through some failovers, and an operator consents if nothing starts."""
+
+    def __init__(self, seed: int, modes: tuple[Arbitration, ...]) -> None:
+        self.dice = dice = Random(seed)
+        faults = ReplicaFaults(
+            max_lag_ms=Millis(dice.choice((10_000, 30_000, 300_000))),
+            write_ms=(200, dice.choice((1_500, 15_000, 100_000))),
+            transfer_ms=(2, dice.choice((10, 500))),
+        )
+        self.mode = dice.choice(modes)
+        size, witnesses = dice.choice(((3, 0), (2, 1)))
+        rules = replicated(pool_of(size, witnesses, self.mode), faults)
+        self.world = World(rules, seed, Faults(), REAL_CORE)
+        self.pool = replicate(self.world, faults)
+        self.questions: list[str] = []
+        self._left = (0, 0)  # The newest scheduler was last seen with this content, at this time.
+
+    def ordinary(self) -> None:
+        leader, fault = self._settled(), self.dice.choice(FAULTS)
+        strike(self.pool, leader, fault)
+        self._await_start(fault)
+
+    def double(self) -> None:
+        """Cause a fault, and then lose the leader. Only the leader's machine stays off."""
+        dice, world = self.dice, self.world
+        leader, first = self._settled(), dice.choice(FIRST_FAULTS)
+        standby = dice.choice([name for name in self.pool.members if name != leader])
+        strike_first(self.pool, leader, standby, first)
+        self._run_for(dice.randint(0, dice.choice((2_000, 8_000, 40_000))))
+        newest, second = self._newest_scheduler(), dice.choice(("power", "blackout"))
+        lost = newest or leader
+        for name in world.names if second == "blackout" else (lost,):
+            world.machines[name].power_off()
+        self._run_for(dice.randint(1, 12_000))
+        mend(self.pool, but=lost)
+        self._await_start(f"{first}, then {second}")
+
+    def _settled(self) -> Name:
+        mend(self.pool)
+        self._run_for(self.dice.randint(12_000, 20_000))
+        (leader,) = self.world.leaders()
+        return leader
+
+    def _newest_scheduler(self) -> Name | None:
+        trees = [machine.tree for machine in self.world.machines.values() if machine.tree]
+        return max(trees, key=lambda tree: tree.since).name if trees else None
+
+    def _run_for(self, length_ms: int) -> None:
+        until = self.world.now + length_ms
+        while self.world.now < until:
+            self.world.run_until(min(until, self.world.now + LOOK_MS))
+            if name := self._newest_scheduler():
+                self._left = (self.pool.stores[name].live, self.world.now)
+
+    def _await_start(self, fault: str) -> None:
+        """Note a question if the start needs consent. Fail if something else prevents the start."""
+        self._run_for(PATIENCE_MS + self.dice.randint(0, 15_000))
+        if self._newest_scheduler():
+            return
+        (left, ended_at), contents = self._left, self.pool.referees.contents
+        for side in self.pool.sides.values():
+            accept(side)
+        self._run_for(PATIENCE_MS)
+        assert self._newest_scheduler(), "\n".join(self.world.log[-30:])
+        missing = contents.first_missing(self._left[0], left)
+        lost_ms = ended_at - contents.written_at(missing) if missing else 0
+        verdict = NEEDLESS if lost_ms <= self.pool.faults.max_lag_ms else "needed"
+        self.questions.append(f"mode {self.mode.value}, {fault}: {lost_ms} ms lost, {verdict}")
+
+
+def questions(seed: int, *, double: bool) -> list[str]:
+    modes = (Arbitration.NONE, Arbitration.MAJORITY)
+    day = Day(seed, (*modes, Arbitration.LOCK) if double else modes)
+    for _ in range(FAILOVERS):
+        if double:
+            day.double()
+        else:
+            day.ordinary()
+    return [f"seed {seed}: {question}" for question in day.questions]
 
 
 if __name__ == "__main__":
     days = range(int(sys.argv[1]))
-    needed = [f"seed {seed}: {fault}" for seed in days for fault in day(seed)]
-    print(*needed, f"{len(needed)} of {FAILOVERS * len(days)} failovers", sep="\n")
+    asked = [line for seed in days for line in questions(seed, double="double" in sys.argv)]
+    needless = sum(line.endswith(NEEDLESS) for line in asked)
+    summary = f"{len(asked)} of {FAILOVERS * len(days)} failovers asked, {needless} needlessly"
+    print(*asked, summary, sep="\n")
