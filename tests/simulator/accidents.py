@@ -5,12 +5,55 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.versions import BreakCause
 from tests.simulator.contents import NOTHING
+from tests.simulator.history import UNSEEN_MS
 
 if TYPE_CHECKING:
     from tests.simulator.replication import Side
 
 MOST = 2  # On one day. A standby saves only three copies within REPLICATION_INTERVAL.
+NOTICED_MS = 5_000  # A daemon that works has seen by then that its scheduler has ended.
 Accident = Callable[["Side"], str]  # Returns what it has done, for the log.
+
+
+class Damage:
+    """Decides whether an accident on one machine shows in the files themselves.
+
+    A real store sees that most files are gone or older. The simulated store is told so only if its
+    policy has no other way to know who changed the files.
+    """
+
+    def __init__(self, side: "Side") -> None:
+        self._side = side
+        self._looks_like: BreakCause | None = None
+        self._happened_at = -UNSEEN_MS
+        self._ended_at: int | None = None  # Its last scheduler ended at this time.
+        self._is_edited = False  # An accident has happened since its last scheduler started.
+
+    def happened(self, looks_like: BreakCause | None) -> None:
+        if looks_like is not None and not self._is_surely_a_stranger():
+            self._side.store.obvious = looks_like
+        self._looks_like = looks_like or self._looks_like
+        self._happened_at, self._is_edited = self._side.pool.world.now, True
+
+    def tree_started(self) -> None:
+        store, self._is_edited = self._side.store, False
+        if self._side.pool.world.now - self._happened_at < UNSEEN_MS:
+            store.obvious = store.obvious or self._looks_like
+
+    def tree_gone(self) -> None:
+        self._ended_at = self._side.pool.world.now
+
+    def _is_surely_a_stranger(self) -> bool:
+        """Return whether the daemon can know that its scheduler did not make a change now."""
+        side, daemon = self._side, self._side.daemon
+        if side.store.locked or self._is_edited:
+            return False
+        if daemon is None or daemon.stopped:
+            return self._ended_at is None
+        if (daemon.told.started and not daemon.told.stopped) or side.machine.is_frozen:
+            return False
+        since = max(self._ended_at or 0, daemon.went_on_at, daemon.booted_at)
+        return side.pool.world.now - since > NOTICED_MS
 
 
 def strike(side: "Side", accident: Accident) -> None:
@@ -18,22 +61,24 @@ def strike(side: "Side", accident: Accident) -> None:
     if world.counters["accidents"] >= MOST or side.switching:
         return
     running = "under a running scheduler" if side.store.locked else "where no scheduler runs"
-    side.pool.referees.accident(side.machine.name)
-    world.say(side.machine.name, accident(side))
+    history, name = side.pool.referees.history, side.machine.name
+    history.before_accident(name)
+    world.say(name, accident(side))
+    history.after_accident(name)
     world.counters["accidents"] += 1
     world.counters[f"accidents {running}"] += 1
     side.writer.noticed()
 
 
 def emptied(side: "Side") -> str:
-    side.pool.referees.emptied(side.machine.name)
+    side.damage.happened(None)
     side.store.written(NOTHING)
     side.store.obvious = BreakCause.VANISHED
     return "its state files are deleted"
 
 
 def scribbled(side: "Side") -> str:
-    side.pool.referees.scribbled(side.machine.name)
+    side.damage.happened(None)
     side.writer.write()
     side.pool.referees.contents.strange.add(side.store.live)
     return "somebody writes to its state files"
@@ -53,18 +98,15 @@ def rolled_back(side: "Side") -> str:
 
 
 def replace_files(side: "Side", onto: int, looks_like: BreakCause) -> None:
-    """The files themselves show what has happened only if nothing else can."""
     pool = side.pool
     side.store.written(pool.referees.contents.write(onto, pool.world.now))
     pool.referees.contents.strange.add(side.store.live)
-    pool.referees.seen[side.machine.name].looks_like = looks_like
-    if not pool.referees.can_tell_writers_apart(side.machine.name):
-        side.store.obvious = looks_like
+    side.damage.happened(looks_like)
 
 
 def swapped(side: "Side") -> str:
     """The daemon ends when it finds that its open directory is another one."""
-    side.pool.referees.emptied(side.machine.name)
+    side.damage.happened(None)
     side.kill()
     side.store.swap()
     side.store.obvious = None

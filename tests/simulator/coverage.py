@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from hadelect.core.vocabulary import Cause, VoteDenial
 from tests.simulator.aimed import BLOWS, TURNS
+from tests.simulator.exemptions import Exemption
 from tests.simulator.faults import EVENTS
 from tests.simulator.limits import LIMITS
 from tests.simulator.replica_faults import REPLICA_EVENTS
@@ -78,7 +79,7 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
             "starts on what was flushed",
             "starts beside a copy within reach",
             "starts with a loss",
-            "starts with a loss that was accepted",
+            Exemption.ACCEPTED_LOSS.counter,
             "replication: refused",
             *(f"saved copies: {concern}" for concern in ("leftover", "kept", "alarm")),
             "accidents under a running scheduler",
@@ -108,6 +109,7 @@ def missing(totals: Counter[str]) -> list[str]:
 def table(totals: Counter[str]) -> Iterator[str]:
     """Lines for people, a section each."""
     known = {name for _, names in SECTIONS for name in names}
+    known.update([exemption.counter for exemption in Exemption])
     others = tuple(sorted(name for name in totals if name not in known and name not in LIMITS))
     limits = ("days that reached a limit that the README states", LIMITS)
     for title, names in (*SECTIONS, ("besides", others), limits):
@@ -115,3 +117,6 @@ def table(totals: Counter[str]) -> Iterator[str]:
         cells = [f"{totals[name]:>9}  {name.replace('_', ' ')}" for name in names]
         for start in range(0, len(cells), COLUMNS):
             yield "".join(cell.ljust(WIDTH) for cell in cells[start : start + COLUMNS]).rstrip()
+    yield "what the referees of replication have excused:"
+    for exemption in Exemption:
+        yield f"{totals[exemption.counter]:>9}  {exemption.name}: {exemption.value}"

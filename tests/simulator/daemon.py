@@ -45,10 +45,12 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import (
     LOCK,
     OF_STATE,
+    PLANNED,
     CommandKind,
     ControlleeState,
     Millis,
     Name,
+    Role,
     Rules,
     Term,
 )
@@ -115,6 +117,8 @@ class Daemon(Sleeper):
         """One step of the core."""
         world = self.world
         before = self.state
+        if world.replicas is not None and type(event) is Received:
+            world.replicas.referees.evidence.delivered(self, event.sender, event.message)
         decision = self._step(self.own, before, event, self.now())
         state = self.state = decision.state
         if type(event) is Reloaded:
@@ -314,6 +318,7 @@ class Daemon(Sleeper):
 
     def start(self, effect: Start) -> None:
         self._init = self.supervisor.init
+        self.machine.replication.start_asked(self, effect.term)
         self._expect_answer(effect.deadline)
         demands = CommandKind.PRE_START in self.rules.errands
         self._command(lambda: self.supervisor.errands.demand(demands))
@@ -355,6 +360,8 @@ class Daemon(Sleeper):
     def emit(self, effect: Emit) -> None:
         if effect.cause is not None:
             count_change(self.world.counters, effect, effect.cause)
+            if effect.was is Role.LEADER and effect.cause in PLANNED:
+                self.machine.replication.left_as_planned(effect.term)
         self.world.say(self.name, text.change(effect))
 
     def answer(self, effect: Answer) -> None:

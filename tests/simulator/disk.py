@@ -34,6 +34,11 @@ class Disk:
         """The record, and whether it is the newest one, written in this boot."""
         return self._record, self._newest and self._written_in == self._machine.boot
 
+    @property
+    def is_ready(self) -> bool:
+        """Return whether the disk takes writes, and has ended all that it was given."""
+        return not self.full and self._free_at <= self._machine.world.now
+
     def wipe(self) -> None:
         self._record, self.lock = None, ""
         self._machine.world.referees.forgot(self._machine.name, None)

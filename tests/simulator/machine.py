@@ -232,14 +232,12 @@ class Machine:
 
     def wipe(self) -> None:
         self.world.say(self.name, "its state directory is emptied")
-        self.world.referees.wiped = True
         self.disk.wipe()
         self.replication.wipe()
 
     def restore(self, age: int) -> None:
         """Its state directory is the one of `age` writes ago: a backup."""
         self.world.say(self.name, f"its state directory is restored from {age} writes ago")
-        self.world.referees.wiped = True
         self.disk.restore(age)
 
     def mend(self) -> None:

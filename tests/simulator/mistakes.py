@@ -36,7 +36,7 @@ class Clone:
         world = self.world = original.world
         self.original = original
         self._apart = World(tuple([one.rules for one in world.machines.values()]), 0, Faults())
-        self._apart.core, self._apart.referees.wiped = world.core, True
+        self._apart.core = world.core
         self.machine = self._apart.machines[original.name]
         self.machine.disk.copy_of(original.disk)
         self._apart.files.leaves(world.names, 1 << 40)

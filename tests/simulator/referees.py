@@ -7,7 +7,8 @@ Safety is judged at every change of a tree, a role or a disk:
    their own link is cut and others hear both, `resolve_ms` in all (partings.py).
 3. Never two leaderships of one term; a term's remainder names its leader; no vote given twice.
    Only a pool that has lost every trace of a term may use it again, as a new pool would.
-4. Mode majority: fencing tokens never go backwards (unless a state directory was wiped).
+4. Modes majority and lock: a fencing token is never lower than the one before it, unless a disk or
+   the lock has lost its records since the votes for that one were given. The report counts these.
 5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
 Stability: after `settle`, no leader changes and no tree ends unless the ledger names a cause.
@@ -50,8 +51,7 @@ class Referees:
         self.majority = rules.counts_votes
         self.causes = Causes(world, bound_ms(rules, world.faults))
         self.running: list[Init] = []  # Trees that count.
-        self.wiped = False  # A state directory was lost: tokens may go backwards.
-        self._lock_was_restored = False
+        self._forgot_at: dict[Name, int] = {}  # A disk, or the lock, last lost its records then.
         self.vouched = False  # An operator said that members are gone for good.
         self.settled = False  # From now on stability is judged.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
@@ -60,6 +60,7 @@ class Referees:
         self._forgotten: set[Term] = set()  # At some time no disk and no daemon knew so high a one.
         self._won_by: dict[Term, Rules] = {}  # The rules by which the votes were counted.
         self._votes: dict[Term, dict[Name, Name]] = {}
+        self._voted_at: dict[tuple[Term, Name], int] = {}  # The name is the voter's.
         self._token = Term(0)
         self._configs: dict[Name, PoolConfig | None] = {}  # On the disks.
         self.partings = Partings(world)
@@ -111,21 +112,29 @@ class Referees:
         self._unmoved(f"the scheduler of {init.name}, term {init.term}, ends: {init.ended_by}")
 
     def _check_token(self, init: "Init") -> None:
-        lock_knows = self.slowest.uses_lock and not self._lock_was_restored
-        if not self.majority or (self.wiped and not lock_knows):
+        if not self.majority:
             return
-        won_by = self._won_by.get(init.term)
-        if won_by and won_by.elects_itself and self.wiped:
-            return  # Only the disk of a holder knows the terms that it took alone.
         if init.term < self._token:
-            self.broken(f"fencing token {init.term} after {self._token}")
+            if not self._may_be_forgotten(self._token, init):
+                self.broken(f"fencing token {init.term} after {self._token}")
+            self.world.counters["fencing tokens that fell after a lost disk"] += 1
         self._token = init.term
+
+    def _may_be_forgotten(self, term: Term, init: "Init") -> bool:
+        """Return whether a disk that had to remember `term` for this start has lost its records."""
+        voters = self._votes.get(term, {})
+        since = min([self._voted_at[term, voter] for voter in voters], default=0)
+        forgot = [name for name, at in self._forgot_at.items() if at >= since]
+        won_by = self._won_by.get(init.term)
+        if LOCK in voters and not (won_by and won_by.elects_itself):
+            return LOCK in forgot
+        return bool(forgot)
 
     def _check_won(self, init: "Init") -> None:
         """That member led this term, and (majority) the votes for it are on enough disks."""
         if init.name not in self._led.get(init.term, []):
             self.broken(f"{init.name} starts term {init.term}, which it never led")
-        if self.majority and (not self.wiped or self.slowest.uses_lock):
+        if self.majority:
             voters = [n for n, to in self._votes.get(init.term, {}).items() if to == init.name]
             if not self._won_by[init.term].has_majority(voters):
                 self.broken(f"term {init.term} runs with the votes of {voters} only")
@@ -180,7 +189,7 @@ class Referees:
                 del self._led[state.term], self._won_by[state.term]
             self._led.setdefault(state.term, []).append(daemon.name)
             first = self._led[state.term][0]
-            self._won_by.setdefault(state.term, daemon.rules)
+            self._won_by[state.term] = daemon.rules
             # Mode none: the other side of a split may remove a leader, and give its seat away.
             is_known = self.majority or daemon.rules.seat(first) == state.term % TERM_STRIDE
             if first != daemon.name and is_known:
@@ -200,23 +209,30 @@ class Referees:
         if record.vote is None:
             return
         votes = self._votes.setdefault(record.term, {})
-        if votes.setdefault(name, record.vote) != record.vote and not self.wiped:
+        if name not in votes or self._voted_at[record.term, name] <= self._forgot_at.get(name, -1):
+            votes[name], self._voted_at[record.term, name] = record.vote, self.world.now
+        if votes[name] != record.vote:
             self.broken(f"{name} votes for {votes[name]} and {record.vote} in term {record.term}")
 
     def lock_renamed(self, claim: Claim) -> None:
         if claim.holder is not None:
             self._votes.setdefault(claim.term, {})[LOCK] = claim.holder
+            self._voted_at.setdefault((claim.term, LOCK), self.world.now)
 
     def lock_restored(self) -> None:
         """The lock has forgotten terms, as a voter's disk may."""
-        self.wiped = self._lock_was_restored = True
+        self._forgot_at[LOCK] = self.world.now
         self.causes.note("the lock is restored")
         self.limits.forgets_hold(LOCK)
+        if self.world.replicas is not None:
+            self.world.replicas.referees.evidence.lock_replaced()
 
     def forgot(self, name: Name, backup: Record | None) -> None:
         """Its disk is empty, or a backup."""
         self.limits.disk_replaced(name, backup, self._configs.values())
-        self._configs[name] = None
+        self._configs[name], self._forgot_at[name] = None, self.world.now
+        if self.world.replicas is not None:
+            self.world.replicas.referees.record_replaced(name)
         if not self.slowest.uses_lock:
             remembered = max(one.highest_term for one in self.world.machines.values())
             self._forgotten.update(term for term in self._led if term > remembered)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 CONSENT_AGAIN_MS = 5_000  # An operator looks again whether it is still refused.
+ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these numbers.
 
 
 class ReplicaChaos:
@@ -172,11 +173,10 @@ def accept(side: "Side") -> None:
     """An operator consents to whatever is lost at the next start there."""
     daemon = side.daemon
     if daemon is not None:
-        side.pool.referees.accepted(side.machine.name)
-        daemon.run(daemon.feed, Accept(0, "an operator says so", loss=True, empty=True))
+        side.accepted_at, why = side.pool.world.now, "an operator says so"
+        daemon.run(daemon.feed, Accept(ACCEPT_LOSS, why, loss=True, empty=True))
         if side.store.no_room_to_save:
-            side.pool.referees.seen[side.machine.name].may_drop = True
-            daemon.run(daemon.feed, Accept(0, "an operator says so", unsaved=True))
+            daemon.run(daemon.feed, Accept(ACCEPT_UNSAVED, why, unsaved=True))
 
 
 def heal(pool: "Pool") -> None:
@@ -193,7 +193,7 @@ def restart_if_deleted(pool: "Pool") -> None:
     for side in pool.sides.values():
         daemon = side.daemon
         is_gone = side.store.lacks_state or side.store.is_unused
-        if daemon and daemon.state.live.missing and side.machine.tree and is_gone:
+        if daemon and daemon.replica.problem and side.machine.tree and is_gone:
             pool.world.referees.causes.note("an operator restarts the scheduler")
             side.machine.command(Restart(0, "its state is missing"))
 
@@ -203,14 +203,18 @@ def consent(world: "World") -> None:
     pool = world.replicas
     if pool is None:
         return
-    for side in pool.sides.values():
-        had = side.machine.daemon
-        if had is None or had.state.replica is None:
+    leaders = world.leaders()
+    for name, side in pool.sides.items():
+        daemon, last = side.daemon, side.accepted_at
+        if daemon is None or (last is not None and world.now - last < CONSENT_AGAIN_MS):
             continue
-        if world.now - pool.referees.seen[had.name].accepted_at < CONSENT_AGAIN_MS:
-            continue
-        if had.state.gate.because or (had.state.replica.problem and not world.leaders()):
+        if (side.is_refused and name in leaders) or (daemon.replica.problem and not leaders):
             world.counters["operators asked for consent"] += 1
-            if pool.referees.lost_nothing():
-                world.counters["operators asked, nothing was lost"] += 1
+            world.counters["operators asked, nothing was lost"] += has_all_writes(pool)
             accept(side)
+
+
+def has_all_writes(pool: "Pool") -> bool:
+    """Return whether some member holds all that the last scheduler wrote."""
+    last, contents = pool.referees.history.last_content(), pool.referees.contents
+    return any(contents.contains(store.content, last) for store in pool.stores.values())

@@ -199,7 +199,6 @@ class ReplicaStore:
         self.waived, self.catalog.held_at = False, self._machine.world.now
         self._keep(kept)
         self._referees.taken(self._machine.name, kept)
-        self._referees.holds(self._machine.name, kept.line.version)
 
     # -- a copy ----------------------------------------------------------------------------------
 
@@ -288,7 +287,6 @@ class ReplicaStore:
         self.live, self.shadow = wanted.content, old
         catalog.held, catalog.received, catalog.directory = wanted, None, self.directory
         self.waived, self.obvious, catalog.held_at = False, None, self._machine.world.now
-        self._referees.holds(self._machine.name, wanted.line.version)
         self._referees.replaced(self._machine, old)
 
     def _patch(self, content: Content) -> None:

@@ -59,9 +59,10 @@ class Writer:
         if recent and store.live and world.dice.random() < side.faults.unsynced:
             world.say(side.machine.name, "the power cut empties some of its state files")
             world.counters["crash images"] += 1
-            side.pool.referees.accident(side.machine.name)
+            side.pool.referees.history.before_accident(side.machine.name)
             image = contents.write(0, store.changed_at)
             contents.crash_images[image], store.live = store.live, image
+            side.pool.referees.history.edited(side.machine.name, image)
         self.wrote_at = -UNSYNCED_MS
 
     def noticed(self) -> None:

@@ -10,13 +10,23 @@ from hadelect.core.effects import Run
 from hadelect.core.frozen import replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Matter, carry_out
-from hadelect.core.replication.events import Event, Found, HadGone, LeaderUpdate, Reloaded, Tick
+from hadelect.core.replication.events import (
+    Event,
+    Found,
+    HadGone,
+    Heard,
+    LeaderUpdate,
+    Reloaded,
+    Tick,
+)
 from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Replica
-from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.core.vocabulary import CommandKind, Millis, Name, Term
+from tests.simulator.accidents import Damage
 from tests.simulator.beside import Replication
 from tests.simulator.process import Sleeper
+from tests.simulator.replica_chaos import ACCEPT_LOSS, ACCEPT_UNSAVED
 from tests.simulator.replica_client import Daemons, ReplicaClient
 from tests.simulator.replica_faults import ReplicaFaults, kind
 from tests.simulator.replica_notice import Notice
@@ -73,6 +83,10 @@ class Side(Replication):
         self.writer = Writer(self)
         self.daemon: ReplicationDaemon | None = None
         self.lives = 0
+        self.damage = Damage(self)
+        self.work: effects.Work | None = None  # Its daemon began this piece of work last.
+        self.is_refused = False  # Its daemon has refused the start that HAD asked for last.
+        self.accepted_at: int | None = None  # An operator last consented to a loss at this time.
         machine.replication = self
 
     @property
@@ -119,7 +133,7 @@ class Side(Replication):
     def wipe(self) -> None:
         files = self.pool.world.dice.random() < 0.5
         self.store.wipe(files=files)
-        self.pool.referees.wiped(self.machine.name)
+        self.pool.referees.store_wiped(self.machine.name)
 
     # -- the scheduler --------------------------------------------------------------------------
 
@@ -127,20 +141,23 @@ class Side(Replication):
         return self.store.lacks_state
 
     def term_raised(self, term: Term, to: Term) -> None:
-        """The leadership is the same, also if its replication daemon is not there to hear it."""
-        seen = self.pool.referees.seen[self.machine.name]
-        if seen.last.term == term and self.pool.daemon_of(self.machine.name) is None:
-            seen.last = replace(seen.last, term=to)
+        self.pool.referees.history.term_raised(self.machine.name, term, to)
 
-    def exec_failed(self, term: Term) -> None:
-        self.pool.referees.seen[self.machine.name].exec_failed = term
+    def start_asked(self, daemon: "Daemon", term: Term) -> None:
+        self.pool.referees.start_asked(daemon, term)
+
+    def left_as_planned(self, term: Term) -> None:
+        self.pool.referees.left_as_planned(self.machine.name, term)
 
     def tree_started(self, init: "Init") -> None:
-        self.pool.referees.tree_started(init, self.store)
+        self.pool.referees.tree_started(init)
+        self.damage.tree_started()
+        self.is_refused = False
         self.writer.tree_started(init)
 
     def tree_gone(self, init: "Init") -> None:
-        self.pool.referees.tree_gone(init)
+        self.pool.referees.history.tree_gone(init)
+        self.damage.tree_gone()
 
     # -- HAD -------------------------------------------------------------------------------------
 
@@ -154,6 +171,7 @@ class Side(Replication):
         self.client.had_gone(daemon)
 
     def run(self, daemon: "Daemon", run: Run) -> None:
+        self.pool.referees.asked(self.machine.name, run)
         self.client.run(daemon, run)
 
     def cancel(self, number: int) -> None:
@@ -171,22 +189,17 @@ class ReplicationDaemon(Sleeper):
         self.notice = Notice(self)
         self.files = Files(self)
         self.replica = Replica()  # As last reported.
-        self._before_start = self.replica
+        self.told = LeaderUpdate(None)  # HAD said this last.
+        self.told_loss_at = -1  # It last logged a loss at this time.
         self.booted_at = side.pool.world.now
         self.stops = 0  # How often it was stopped.
         self.state: Any = None
         self._policy = side.pool.policy
         self._serial = 0  # Of the stream to HAD.
-        self._started = False  # HAD says that its scheduler was started.
 
     @property
     def controllee_may_run(self) -> bool:
-        return self._started and bool(self._serial)
-
-    @property
-    def before_start(self) -> Replica:
-        """What it reported before its scheduler was started; it may not have heard of that yet."""
-        return self._before_start if self._started else self.replica
+        return self.told.started and bool(self._serial)
 
     # -- events in -------------------------------------------------------------------------------
 
@@ -218,6 +231,8 @@ class ReplicationDaemon(Sleeper):
 
     def feed(self, event: Event) -> None:
         """One step of the policy."""
+        if type(event) is Heard:
+            self.side.pool.referees.evidence.advertised(self, event.advert)
         decided = self._policy.step(self.rules, self.state, event, self.now())
         self.state = decided.state
         self.world.steps += 1
@@ -234,18 +249,9 @@ class ReplicationDaemon(Sleeper):
         if isinstance(word, HadGone):
             self._serial = 0
         if isinstance(word, LeaderUpdate):
-            before = self.state.had.update
-            if before.leader not in {None, self.name, word.leader}:
-                self.side.pool.referees.gave_up(before.term)
-            begins = word.started and not self._started
-            if begins:
-                self._before_start = self.replica
-            self._started = word.started
-            if begins:  # Not only a new term.
-                self.side.pool.referees.begins(self.name, word.term)
-            elif word.started and word.term != before.term:
-                self.side.pool.referees.goes_on_as(self.name, word.term)
+            self.told = word
             if word.started:
+                self.side.pool.referees.start_announced(self.name)
                 self.notice.begin_checks()
         self.feed(word)
 
@@ -284,6 +290,7 @@ class ReplicationDaemon(Sleeper):
     # -- effects out -----------------------------------------------------------------------------
 
     def begin(self, effect: effects.Work) -> None:
+        self.side.work = effect
         self.files.begin(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
@@ -294,11 +301,15 @@ class ReplicationDaemon(Sleeper):
 
     def report(self, effect: effects.Report) -> None:
         self.replica = effect.replica
+        self.side.pool.referees.reported(self.name, effect.replica)
         if self._serial:
             self.side.client.report(effect.replica)
 
     def errand_done(self, effect: effects.ErrandDone) -> None:
         self.side.pool.referees.errand_done(self, effect)
+        run = self.side.client.asked(effect.id)
+        if run is not None and run.errand is CommandKind.PREPARE_STATE:
+            self.side.is_refused = not effect.ok
         if self._serial:
             self.side.client.errand_done(effect)
 
@@ -308,6 +319,10 @@ class ReplicationDaemon(Sleeper):
     def answer(self, effect: effects.Answer) -> None:
         verdict = "yes" if effect.ok else "refused"
         self.world.say(self.name, f"answers about the state: {verdict}: {effect.text}")
+        if effect.ok and effect.id == ACCEPT_LOSS:
+            self.side.pool.referees.starts.next[self.name].has_consent = True
+        elif effect.ok and effect.id == ACCEPT_UNSAVED:
+            self.side.pool.referees.copies.may_drop[self.name] = True
 
     def persist(self, effect: effects.Persist) -> None:
         """It needs no room, and no work overtakes it."""

@@ -160,7 +160,6 @@ class Supervisor(Process):
         if self.machine.exec_failures:
             self.machine.exec_failures -= 1
             self.machine.suffers("NEGOTIATOR cannot be executed")
-            self.machine.replication.exec_failed(init.term)
             self._comes_to_nothing(init, "exec failed", exec_failed=True)
             return
         self.errands.started()

@@ -235,7 +235,7 @@ def converge(world: World) -> None:
         return
     start, bound = world.now, converge_ms(pool)
     pool.quiet = True
-    while astray := pool.referees.astray():
+    while astray := pool.referees.copies.astray():
         if world.now - start > bound:
             world.referees.broken(f"not the same everywhere after {bound} ms: {astray}")
         restart_if_deleted(pool)

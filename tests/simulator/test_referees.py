@@ -337,3 +337,18 @@ def test_what_is_harmless_moves_nothing(happens: Callable[[World], None]) -> Non
     assert not world.referees.causes.entries
     world.run_for(60_000)
     assert world.leaders() == ["cm1"]
+
+
+def test_a_lost_disk_excuses_one_fall_of_the_fencing_token() -> None:
+    """The token may fall below a term that a lost disk knew, but not below the next term."""
+    world = settled()
+    third = world.machines[Name("cm3")]
+    third.power_off()
+    third.wipe()
+    world.run_for(1)
+    world.referees.persisted(third.name, Record(term=Term(2), vote=third.name))
+    world.referees.term_changed(SimpleNamespace(term=2))
+    with pytest.raises(BrokenPromise, match="fencing token 1 after 2"):
+        world.referees.term_changed(SimpleNamespace(term=1))
+    with pytest.raises(BrokenPromise, match="cm3 votes for cm3 and cm2 in term 2"):
+        world.referees.persisted(third.name, Record(term=Term(2), vote=Name("cm2")))

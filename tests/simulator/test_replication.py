@@ -1,7 +1,5 @@
 """Replication beside the election: the real policy keeps its promises; each referee can fire."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from hadelect.core.effects import Run
@@ -22,8 +20,9 @@ from hadelect.core.vocabulary import (
 )
 from tests.seeds import few_first
 from tests.simulator import accidents
-from tests.simulator.contents import NOTHING, Contents, Legacy, digest_of
+from tests.simulator.contents import NOTHING, Contents, digest_of
 from tests.simulator.daemon import Daemon
+from tests.simulator.exemptions import Exemption
 from tests.simulator.faults import Faults
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import accept
@@ -77,7 +76,7 @@ def test_copies_follow_the_leader() -> None:
 
 
 def test_a_crash_loses_no_more_than_the_lag() -> None:
-    """The next leader starts on what it has, and had said how old that may be (referee 5)."""
+    """The next leader starts on what it has, and had said how old that may be."""
     pool = pool_with()
     before = pool.stores[CM1].live
     pool.world.machines[CM1].power_off()
@@ -132,7 +131,6 @@ def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
 
     def delete(line: str) -> None:
         if "LEADER (was" in line:
-            pool.referees.emptied(CM2)
             pool.sides[CM2].writer.empty()
 
     world.tell = delete
@@ -145,7 +143,7 @@ def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
 
 
 def test_nothing_is_installed_while_a_controllee_runs() -> None:
-    """Referee 1, and the lock that keeps its promise."""
+    """The lock prevents it, and a referee would see it."""
     pool = pool_with()
     store = pool.stores[CM1]
     assert store.held is not None
@@ -156,7 +154,7 @@ def test_nothing_is_installed_while_a_controllee_runs() -> None:
 
 
 def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
-    """Referee 2: a copy that was written to, long ago, and is then replaced."""
+    """Somebody wrote to a copy long ago, and the copy is replaced now."""
     pool = pool_with()
     store = pool.stores[CM3]
     stranger = pool.referees.contents.write(store.live, pool.world.now)
@@ -165,7 +163,7 @@ def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
 
 
 def test_a_policy_that_keeps_nothing_aside() -> None:
-    """Referee 2: somebody writes to a copy; the policy repairs it and forgets what was there."""
+    """Somebody writes to a copy; the policy repairs it and forgets what was there."""
     pool = pool_with(changed(Install, save_live=None))
     pool.sides[CM3].writer.write()
     with pytest.raises(BrokenPromise, match="cm3: content .* is overwritten, and kept nowhere"):
@@ -184,7 +182,7 @@ def changed(kind: type, **fields: object) -> Policy:
 
 
 def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
-    """Referee 2: the leader's files are gutted, and only the leader saves the version before."""
+    """The leader's files are gutted, and only the leader saves the version before."""
     pool = pool_with(changed(Install, save_held=None))
     accidents.strike(pool.sides[CM1], accidents.gutted)
     with pytest.raises(BrokenPromise, match="cm[23]: content .* is overwritten, and kept nowhere"):
@@ -192,7 +190,7 @@ def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
 
 
 def test_a_long_line_that_is_saved_as_a_leftover() -> None:
-    """Referee 2: such a copy alarms nobody, and is deleted in time."""
+    """Such a copy alarms nobody, and is deleted in time."""
     pool = pool_with(changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
     pool.world.run_for(40_000)
     accidents.strike(pool.sides[CM1], accidents.gutted)
@@ -229,7 +227,6 @@ def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
 
 
 def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
-    """Referee 2."""
     pool = pool_with(changed(Snapshot, gap=BreakCause.UNWATCHED))
     pool.stores[CM1].full = True
     pool.world.run_for(40_000)
@@ -240,7 +237,7 @@ def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
 
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
-    """Referee 5: the leader cannot take versions, and its adverts say that all is there."""
+    """The leader cannot take versions, and its adverts say that all is there."""
 
     def boasts(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
         if isinstance(event, Heard):
@@ -251,7 +248,7 @@ def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
     pool.stores[CM1].full = True
     pool.world.run_for(10_000)
     pool.world.machines[CM1].power_off()
-    with pytest.raises(BrokenPromise, match="ms of writes, it said lag"):
+    with pytest.raises(BrokenPromise, match="ms of writes of cm1, it said lag"):
         pool.world.run_for(SETTLE_MS)
 
 
@@ -281,7 +278,7 @@ def daemon_of_had(pool: Pool, name: Name = CM1) -> Daemon:
 
 
 def test_a_flush_that_is_confirmed_too_early() -> None:
-    """Referee 3: the last write is nowhere else."""
+    """The last write is nowhere else."""
     pool = pool_with()
     pool.sides[CM1].writer.write()
     daemon = pool.daemon_of(CM1)
@@ -290,65 +287,6 @@ def test_a_flush_that_is_confirmed_too_early() -> None:
     daemon.side.client.run(daemon_of_had(pool), run)
     with pytest.raises(BrokenPromise, match="says that its last state is at cm2"):
         pool.referees.errand_done(daemon, ErrandDone(7, ok=True))
-
-
-def test_a_start_that_failed_owes_nothing_of_an_earlier_leadership() -> None:
-    """Seed 41189: that one's last state was kept aside long ago."""
-    pool = pool_with()
-    converge(pool.world)
-    daemon, seen = pool.daemon_of(CM1), pool.referees.seen[CM1]
-    assert daemon is not None
-    seen.last = Legacy(Term(64), pool.referees.contents.write(NOTHING, 0))
-    seen.stranger_at = 1
-    for number, term in ((7, 128), (8, 64)):
-        run = Run(number, CommandKind.FLUSH_STATE, Term(term), Cause.HANDOVER, CM1, CM2)
-        daemon.side.client.run(daemon_of_had(pool), run)
-    pool.referees.errand_done(daemon, ErrandDone(7, ok=True))
-    with pytest.raises(BrokenPromise, match="says that its last state is at cm2"):
-        pool.referees.errand_done(daemon, ErrandDone(8, ok=True))
-
-
-def test_a_start_that_failed_owes_nothing_that_a_stranger_wrote_later() -> None:
-    """Seed 60402."""
-    pool, term = pool_with(), Term(129)
-    daemon = pool.daemon_of(CM2)
-    assert daemon is not None
-    pool.referees.begins(CM2, term)
-    pool.world.run_for(1)
-    pool.referees.stranger_wrote(CM2)
-    pool.stores[CM2].written(pool.referees.contents.write(pool.stores[CM2].live, 0))
-    run = Run(7, CommandKind.FLUSH_STATE, term, Cause.HANDOVER, CM2, CM1)
-    daemon.side.client.run(daemon_of_had(pool, CM2), run)
-    pool.referees.errand_done(daemon, ErrandDone(7, ok=True))
-
-
-def test_a_start_after_a_failed_one_has_all_that_the_first_had() -> None:
-    pool, term = pool_with(), Term(129)
-    store, tree = pool.stores[CM2], SimpleNamespace(name=CM2, term=term)
-    held = store.live
-    store.written(pool.referees.contents.write(held, pool.world.now - 60_000))
-    pool.referees.begins(CM2, term)
-    pool.sides[CM2].exec_failed(term)
-    store.written(held)
-    with pytest.raises(BrokenPromise, match="cm2 loses"):
-        pool.referees.tree_started(tree, store)
-
-
-def test_what_an_operator_restored_is_what_a_restart_finds() -> None:
-    """Seed 60169: between two lives of one leadership's scheduler."""
-    pool = pool_with()
-    before, contents = pool.stores[CM1].live, pool.referees.contents
-    machine = pool.world.machines[CM1]
-    tree = machine.tree
-    assert tree is not None
-    pool.stores[CM1].written(contents.write(before, 0))
-    pool.referees.tree_gone(tree)
-    pool.stores[CM1].written(before)
-    with pytest.raises(BrokenPromise, match="cm1 starts again on"):
-        pool.referees.tree_started(tree, pool.stores[CM1])
-    version = Version(tree.term, 99, digest_of(before))
-    pool.referees.restored(CM1, Kept(Lineage(version), before))
-    pool.referees.tree_started(tree, pool.stores[CM1])
 
 
 def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:
@@ -362,7 +300,6 @@ def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:
 
 
 def test_one_place_with_two_digests() -> None:
-    """Referee 6."""
     pool = pool_with()
     version = Version(Term(64), 1, digest_of(12345))
     with pytest.raises(BrokenPromise, match=r"takes 64\.1 with another content"):
@@ -460,10 +397,10 @@ def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
     assert side.machine.tree is not None
     side.machine.exec_failures = 100
     side.machine.tree.exits("it exited")
-    pool.referees.emptied(CM1)
-    side.writer.empty()
+    accidents.strike(side, accidents.emptied)
     pool.world.run_for(SETTLE_MS)
     assert pool.world.leaders() == [CM2]
+    assert pool.world.counters[Exemption.DESTROYED.counter] == 1
 
 
 def test_what_the_third_brings_back_is_no_ancestor() -> None:

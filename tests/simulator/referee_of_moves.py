@@ -1,0 +1,125 @@
+"""This referee judges planned moves.
+
+1. If a replication daemon says that its flush is done, the successor has the last writes.
+2. If a scheduler ended by a planned stop and a later one starts without its last writes, these
+   writes end up in a saved copy with an alarm, however few seconds they cover. They may stay in the
+   old leader's files until then. They are not owed if an operator replaced them, or if the disk
+   that had them was lost.
+"""
+
+from typing import TYPE_CHECKING
+
+from hadelect.core.replication.effects import Concern
+from hadelect.core.vocabulary import Name
+from tests.simulator.contents import Content, Contents
+from tests.simulator.exemptions import Exemption, excuse
+from tests.simulator.history import History, Leadership
+
+if TYPE_CHECKING:
+    from tests.simulator.replication import Pool
+
+SILENT_MS = 3_500  # A daemon believes the last word of a lost machine for so long.
+
+
+class RefereeOfMoves:
+    def __init__(
+        self, pool: "Pool", history: History, contents: Contents, dropped: list[Content]
+    ) -> None:
+        self._pool = pool
+        self._world = pool.world
+        self._history = history
+        self._contents = contents
+        self._dropped = dropped
+        self._owed: list[Leadership] = []  # A later scheduler lacks the last writes of these.
+
+    # -- flushes ---------------------------------------------------------------------------------
+
+    def flushed(self, name: Name, successor: Name | None) -> None:
+        """Judge a daemon's word that the successor, or else any member, has its last writes."""
+        pool, mine = self._pool, self._history.present.get(name)
+        others = [other for other in pool.members if other != name]
+        if not others or pool.stores[name].held is None:
+            return
+        wanted = [other for other in others if other == successor] or others
+        live = pool.stores[name].live
+        # If somebody has changed the files since the scheduler ended, either content will do.
+        last = [live, mine.content] if mine and mine.has_begun and not mine.tree else [live]
+        holders = [other for other in others if any(self._has(other, one) for one in last)]
+        if not any(other in holders for other in wanted):
+            if not any(self._just_had(other, one) for other in wanted for one in last):
+                who = successor or "anybody"
+                fault = f"{name} says that its last state is at {who}, it is at {holders}"
+                self._world.referees.broken(fault)
+            excuse(self._world.counters, Exemption.HOLDER_JUST_LOST)
+        self._world.counters["flushes confirmed"] += 1
+        if mine is not None:
+            contains = self._contents.contains
+            holding = [one for one in others if contains(pool.stores[one].content, last[-1])]
+            mine.flushed_to = tuple(holding)
+
+    def _has(self, name: Name, content: Content) -> bool:
+        """Saved copies count, because another line may arrive while the word is on its way."""
+        store = self._pool.stores[name]
+        kept = [store.content, *store.catalog.asides]
+        return any(self._contents.contains(one, content) for one in kept)
+
+    def _just_had(self, name: Name, content: Content) -> bool:
+        since_ms = self._world.now - self._history.wiped_at.get(name, -SILENT_MS)
+        had = self._pool.stores[name].wiped
+        return since_ms < SILENT_MS and self._contents.contains(had, content)
+
+    def wiped(self, name: Name) -> None:
+        for leadership in self._history.begun:
+            leadership.flushed_to = tuple([one for one in leadership.flushed_to if one != name])
+            if leadership.name == name:
+                leadership.ended_as_planned = False
+
+    # -- writes that a planned stop did not hand over --------------------------------------------
+
+    def scheduler_starts(self, live: Content) -> None:
+        for one in self._history.begun:
+            if one.ended_as_planned and one.tree is None and one not in self._owed:
+                if self._contents.contains(live, one.content):
+                    one.ended_as_planned = False  # The move is complete.
+                else:
+                    self._owed.append(one)
+        self.check_owed()
+
+    def check_owed(self) -> None:
+        """Judge the last writes that have left the files of their leader."""
+        for one in list(self._owed):
+            if not one.ended_as_planned or not self._still_has(one):
+                self._owed.remove(one)
+                self._check_alarm(one)
+                one.ended_as_planned = False
+
+    def _still_has(self, leadership: Leadership) -> bool:
+        store, last = self._pool.stores[leadership.name], leadership.content
+        return any(self._contents.contains(one, last) for one in (store.live, store.content))
+
+    def _check_alarm(self, leadership: Leadership) -> None:
+        contains, last = self._contents.contains, leadership.content
+        if not leadership.ended_as_planned or self._contents.is_empty(last):
+            return
+        if contains(leadership.first, last):
+            return  # This scheduler wrote nothing.
+        for store in self._pool.stores.values():
+            for content, concern in zip(store.catalog.asides, store.catalog.concerns, strict=True):
+                if concern is Concern.ALARM and contains(content, last):
+                    self._world.counters["planned stops whose last writes raised an alarm"] += 1
+                    return
+        name = leadership.name
+        if self._is_replaced_by_operator(leadership):
+            excuse(self._world.counters, Exemption.RESTORED)
+        elif not any(contains(content, last) for content in self._dropped):
+            fault = f"{name} stopped as planned, and its last writes ({last}) raise no alarm"
+            self._world.referees.broken(fault)
+
+    def _is_replaced_by_operator(self, leadership: Leadership) -> bool:
+        live = self._pool.stores[leadership.name].live
+        return any(
+            one.by_operator
+            and one.of_time >= leadership.began_at
+            and self._contents.contains(live, one.content)
+            for one in self._history.replacements
+        )
