@@ -1,0 +1,47 @@
+"""Stories in which the real product once lost writes without a word. The referees watch them."""
+
+import pytest
+
+from hadelect.core.events import Shutdown
+from hadelect.core.replication.effects import Concern
+from hadelect.core.vocabulary import Arbitration
+from tests.simulator.faults import Faults
+from tests.simulator.replica_faults import ReplicaFaults, replicated
+from tests.simulator.replication import replicate
+from tests.simulator.test_replication import CM1, CM2, SETTLE_MS, pool_with
+from tests.simulator.world import World, pool_of
+
+MODES = (Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK)
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitration) -> None:
+    """Its replication daemon hangs from the beginning. Then both head nodes lose power."""
+    faults, witnesses = ReplicaFaults(), int(mode is Arbitration.MAJORITY)
+    world = World(replicated(pool_of(2, witnesses, mode), faults), 4, Faults())
+    pool = replicate(world, faults)
+    for machine in world.machines.values():
+        machine.power_on()
+    while pool.daemon_of(CM2) is None:
+        world.run_for(1)
+    pool.daemon_of(CM2).sigstop()
+    world.run_for(SETTLE_MS)
+    for name in (CM1, CM2):
+        world.machines[name].power_off()
+    world.machines[CM2].power_on()
+    world.run_for(2 * SETTLE_MS)
+    assert world.machines[CM2].tree is None
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Arbitration) -> None:
+    pool = pool_with(mode=mode)
+    world, side = pool.world, pool.sides[CM1]
+    side.daemon.sigstop()
+    side.writer.write()
+    side.machine.command(Shutdown("an upgrade"))
+    world.run_for(SETTLE_MS)
+    side.kill()
+    side.machine.start_service()
+    world.run_for(SETTLE_MS)
+    assert side.store.catalog.concerns == [Concern.ALARM]
