@@ -45,3 +45,18 @@ def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Ar
     side.machine.start_service()
     world.run_for(SETTLE_MS)
     assert side.store.catalog.concerns == [Concern.ALARM]
+
+
+def test_after_a_power_cut_the_last_leader_says_what_its_version_lacks() -> None:
+    """Its daemon took no version of the last seconds, so they become a leftover."""
+    pool = pool_with(size=2, witnesses=1)
+    world = pool.world
+    pool.daemon_of(CM1).sigstop()
+    world.run_for(2_500)
+    for machine in world.machines.values():
+        machine.power_off()
+    for machine in world.machines.values():
+        machine.power_on()
+    world.run_for(SETTLE_MS)
+    assert world.machines[CM1].tree is not None
+    assert pool.stores[CM1].catalog.concerns == [Concern.LEFTOVER]

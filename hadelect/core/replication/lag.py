@@ -51,7 +51,7 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
     if is_other_state(state):
         return UNKNOWN_MS
     if wrote_newest(state) and nobody_led_unheard(rules, state):
-        return Millis(0)
+        return state.lag.cut_ms
     if state.held is None:
         return UNKNOWN_MS
     if has_final_version(state) or follows_idle_leader(state):
@@ -65,8 +65,8 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
     The last leader needs none for its own state, although a silent member may have led since. In
     mode majority the voters would have said so, and mode none never waits for a silent member.
     """
-    is_exempt = wrote_newest(state) and not is_other_state(state)
-    return not is_exempt and lag_ms(rules, state) > rules.max_lag_ms
+    is_own = wrote_newest(state) and not is_other_state(state)
+    return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
 
 
 def current_as_of(state: State) -> Millis:
@@ -94,7 +94,10 @@ def has_final_version(state: State) -> bool:
 
 
 def wrote_newest(state: State) -> bool:
-    """Return whether the last scheduler ran here, and all of its writes are still here."""
+    """Return whether the last scheduler ran here, and its writes are still here.
+
+    A power cut may have taken the last ones (`LagRecord.cut_ms`).
+    """
     is_last = provenance.complete_term(state) == state.terms.last_start != NO_TERM
     return is_last and not newer(state.known, state.version)
 

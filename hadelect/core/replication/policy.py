@@ -115,10 +115,10 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
     return go_on(rules, draft)
 
 
-def how_it_ended(state: State) -> tuple[Term, Term]:
-    """Return the last term of which we hold the final version, and our last planned end."""
+def how_it_ended(state: State) -> tuple[Term, Term, Millis]:
+    """Return what we know of the end of the last scheduler. The next run must know it, too."""
     left = state.lag.left
-    return left.term if left.is_final else NO_TERM, state.terms.planned_end
+    return left.term if left.is_final else NO_TERM, state.terms.planned_end, state.lag.cut_ms
 
 
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:

@@ -126,7 +126,7 @@ def on_scanned(state: Draft, event: Scanned) -> None:
     elif not event.dirty:
         on_all_taken(state, in_use=event.in_use)
     elif cut is not None and state.held is not None:
-        on_crash_image(state, written_after=state.now - event.changed_ms > cut)
+        on_crash_image(state, beyond_ms=state.now - event.changed_ms - cut)
     elif record.phase is Phase.ENDED and not event.in_use:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
 
@@ -147,14 +147,19 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
     return event.dirty and state.now - event.changed_ms <= cut
 
 
-def on_crash_image(state: Draft, *, written_after: bool) -> None:
-    """Example: the version is of 10:00:00. If the last write was at 10:00:02, the version wins. If
-    it was at 10:30, the files do, and the version is saved.
+def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
+    """Decide whether the held version or the files that a power cut has left are the state.
+
+    `beyond_ms` says how long after `cut_before` the files were last changed. Example: the version
+    is of 10:00:00. If the last write was at 10:00:02, the version wins. If it was at 10:30, the
+    files win, and the version is saved.
     """
     record = state.provenance
     decided = record.phase is Phase.EDITED and record.gap is not None  # In an earlier boot.
-    if not (written_after or decided):
+    if beyond_ms <= 0 and not decided:
         state.provenance = replace(record, phase=Phase.CRASHED)
+        if record.phase is Phase.RUNNING:
+            state.lag = replace(state.lag, cut_ms=Millis(max(1, RECENT_MS + beyond_ms)))
         return
     cause = (
         BreakCause.POWER_CUT if record.phase is Phase.RUNNING else record.gap or BreakCause.EDITED

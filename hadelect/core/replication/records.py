@@ -70,6 +70,9 @@ class LagRecord:
     vouched: Confirmation = Confirmation()  # Another member passed this on (hearsay.py).
     matches: tuple[Match, ...] = ()
     left: Confirmation = Confirmation()  # The leader said this after its scheduler had ended.
+    # `cut_ms` is not 0 if a power cut has ended our own scheduler, and the held version has won
+    # over the files that were left. It bounds how long the scheduler wrote after that version.
+    cut_ms: Millis = Millis(0)
 
     def match(self, name: Name) -> Match:
         for match in self.matches:
@@ -96,4 +99,4 @@ def shifted(record: LagRecord, by_ms: int) -> LagRecord:
     confirmed, vouched, left = [
         replace(it, at=moved(it.at)) for it in (record.confirmed, record.vouched, record.left)
     ]
-    return LagRecord(confirmed, vouched, tuple(matches), left)
+    return LagRecord(confirmed, vouched, tuple(matches), left, record.cut_ms)

@@ -53,8 +53,9 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
     settled = state.live.looked and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
-    # Until it is replaced, a crash image has writes that the held version lacks.
-    complete = sure and not state.orphaned and state.provenance.phase is not Phase.CRASHED
+    # A power cut may have left writes that the held version lacks.
+    is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
+    complete = sure and not state.orphaned and not is_cut
     is_over = complete and state.had.update.mark and state.provenance.phase is not Phase.RUNNING
     return Advert(
         line=state.held,
