@@ -29,7 +29,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
 from hadelect.core.text import promise_in_words
-from hadelect.runtime import refused_start
+from hadelect.runtime import refused_start, stand_in
 from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 from hadelect.runtime.member import Member, MemberDeps
 from hadelect.runtime.net.ports import PortError
@@ -56,7 +56,8 @@ def main(argv: list[str]) -> NoReturn:
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     me = prepared.config.me
-    loop.run_until_complete(Process(prepared, fd, lambda: read_again(arguments, me)).live())
+    process = Process(prepared, fd, lambda: read_again(arguments, me))
+    loop.run_until_complete(process.live(stand_in.command_for(arguments, me.name)))
     os._exit(BUG)  # Not reached: live() ends the process.
 
 
@@ -103,9 +104,9 @@ class Process:
         self._member: Member | None = None
         self._is_lost = False  # The supervisor is gone, or the two do not understand each other.
 
-    async def live(self) -> NoReturn:
+    async def live(self, stand_in_command: tuple[str, ...]) -> NoReturn:
         self._loop.set_exception_handler(self._unexpected)
-        deps = MemberDeps(self._crashed, self._systemd, read=self._read)
+        deps = MemberDeps(self._crashed, self._systemd, read=self._read, stand_in=stand_in_command)
         member = self._member = Member(self._prepared, deps)
         try:
             await member.start()

@@ -127,11 +127,12 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Planned stop, after HAD_PRE_STOP if the scheduler runs.
 
     The files of a long queue take a second to compare. That comes first, while it still serves.
+    So does the start of a stand-in for a replication daemon that is away.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
     mark_stopping(state)
-    is_copied = state.replica is not None and state.replica.ready
+    is_copied = state.replica is not None
     if runs and is_copied and leaving.cause in PLANNED and state.hooks.running is None:
         run = Run(state.next_run_id(), CommandKind.COMPARE_STATE, state.term, leaving.cause)
         enqueue(state, run)

@@ -599,6 +599,7 @@ def could_lead(rules: Rules, state: State) -> bool:
 def tick_leader(rules: Rules, state: Draft) -> None:
     if state.record.hold_expired:
         hold.end_expired(state)
+    resign.resign_if_deserted(rules, state)
     controllee.restart(rules, state)
     commands.tick(state)
     replica_gate.tick(state)

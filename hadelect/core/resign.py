@@ -8,7 +8,7 @@
 4. A clean stop writes down which promise still holds. After that record nothing is promised.
 """
 
-from hadelect.core import commands, replica_gate
+from hadelect.core import commands, planned_stop, replica_gate
 from hadelect.core.candidate import schedule, start_candidacy
 from hadelect.core.effects import Quit
 from hadelect.core.events import ControlleeChanged, DeathNotice, Drain, Handover, Shutdown
@@ -204,6 +204,13 @@ def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
         begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
     else:
         to_passive(rules, state, Cause.SHUTDOWN, logged(Kind.SHUTS_DOWN, signal=asked.because))
+
+
+def resign_if_deserted(rules: Rules, state: Draft) -> None:
+    """The whole pool is being stopped, and the leader comes last."""
+    if planned_stop.is_deserted(rules, state):
+        because = "so many members were stopped that its lease cannot be renewed"
+        begin_resign(rules, state, ResignState(None, Cause.SHUTDOWN, because))
 
 
 def write_clean_record(rules: Rules, state: Draft) -> None:

@@ -178,14 +178,16 @@ class Prepare(_message.Message):
     def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., after: _Optional[int] = ...) -> None: ...
 
 class Flush(_message.Message):
-    __slots__ = ("id", "term", "successor")
+    __slots__ = ("id", "term", "successor", "patience_ms")
     ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_FIELD_NUMBER: _ClassVar[int]
+    PATIENCE_MS_FIELD_NUMBER: _ClassVar[int]
     id: int
     term: int
     successor: str
-    def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., successor: _Optional[str] = ...) -> None: ...
+    patience_ms: int
+    def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., successor: _Optional[str] = ..., patience_ms: _Optional[int] = ...) -> None: ...
 
 class Compare(_message.Message):
     __slots__ = ("id",)

@@ -4,6 +4,7 @@
 2. A bug ends this process at once with 70, and systemd restarts it. The disk is consistent at
    every instant, and the leader does not change.
 3. It yields the processor to HAD: lower priority, batch scheduling.
+4. HAD may run it as a stand-in for the last copy. The real daemon then waits for its end.
 """
 
 import asyncio
@@ -22,10 +23,12 @@ from hadelect.config.load import load_replication
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.replication.daemon.daemon import Daemon, MemberDeps, Prepared, prepare
+from hadelect.replication.daemon import turns
+from hadelect.replication.daemon.daemon import DIRECTORY, Daemon, MemberDeps, Prepared, prepare
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
-from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse
+from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 from hadelect.runtime.net.ports import PortError
+from hadelect.runtime.stand_in import HAD_PID
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
 from hadelect.supervisor.linux import Notifier
 
@@ -36,11 +39,20 @@ NICE = 5
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
 KEPT = 32 << 20  # Bytes.
 STOP_SECONDS = 5.0  # Then a clean stop is given up: a disk hangs.
+WAITS = "hadelect: HAD's stand-in or another daemon starts or runs here: waiting for it\n"
+NOT_NEEDED = "the stand-in for the last copy does not start: a replication daemon runs here"
 
 
 def main(argv: list[str]) -> NoReturn:
+    had_pid = os.environ.pop(HAD_PID, "")
+    if had_pid and not turns.tie_to(had_pid):
+        end(0)
     try:
         arguments = parse(argv)
+        state_dir = read(arguments).state_dir
+        turn = turns.Turn(state_dir, lambda: to_stderr(WAITS))
+        if had_pid and not turns.is_released(state_dir / DIRECTORY / "lock", STOP_SECONDS):
+            refuse([NOT_NEEDED])
         prepared = prepare(read(arguments))
     except UsageError as error:
         refuse([str(error)], USAGE)
@@ -48,7 +60,8 @@ def main(argv: list[str]) -> NoReturn:
         refuse(error.lines, TRANSIENT if error.passing else CONFIGURATION)
     lower_priority()
     tune_malloc()
-    asyncio.run(Process(prepared, lambda: read(arguments)).live())
+    started = (lambda: None) if had_pid else turn.give_back
+    asyncio.run(Process(prepared, lambda: read(arguments)).live(started))
     os._exit(BUG)  # Not reached: live() ends the process.
 
 
@@ -93,7 +106,8 @@ class Process:
         self._daemon: Daemon | None = None
         self._stopping = False
 
-    async def live(self) -> NoReturn:
+    async def live(self, started: Callable[[], None]) -> NoReturn:
+        """`started` is called when the daemon has its port, its socket and its store."""
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
         process = MemberDeps(policy, self._crashed, self._systemd, read=self._read)
@@ -104,6 +118,7 @@ class Process:
             self._say(f"not started: {error}")
             self._prepared.log.close()
             refuse(str(error).splitlines(), TRANSIENT if is_transient(error) else CONFIGURATION)
+        started()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._on_stop)
         loop.add_signal_handler(signal.SIGHUP, daemon.reload, "SIGHUP")

@@ -74,6 +74,7 @@ from hadelect.runtime.readiness import Readiness, keep_asking
 from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.service_address import Keeper, KeeperDeps
+from hadelect.runtime.stand_in import StandIn
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.collector_ad import CollectorAd
@@ -112,6 +113,7 @@ class MemberDeps:
     look: Lookup = lookup
     # Reads the configuration again; may raise ConfigError.
     read: Callable[[], Config] | None = None
+    stand_in: tuple[str, ...] = ()  # The command of a replication daemon for the last copy.
 
 
 class Member:
@@ -175,7 +177,8 @@ class Member:
         self._pool_history = PoolHistory(deps, self._history_reader)
         self._server = Server(self.peers, commands, control, self.metrics)
         self._http: HttpServer | None = None
-        self._replication = client_of(config, self.driver, self.metrics.replicas)
+        self._stand_in = StandIn(around.stand_in, self.log.info) if around.stand_in else None
+        self._replication = client_of(config, self.driver, self.metrics.replicas, self._stand_in)
         self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(self._program, self._on_foreign)
@@ -282,6 +285,8 @@ class Member:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.gather(self._server.stop(FAREWELL_SECONDS), self._ad.withdraw())
         self.datagrams.close()
+        if self._stand_in is not None:
+            await self._stand_in.close()
         self._history_reader.close()
         if self._http is not None:
             await in_a_thread(self._http.close)

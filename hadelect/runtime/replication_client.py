@@ -10,6 +10,7 @@
    this process.
 5. The daemon copies to the members that the pool has agreed on, wherever they say that their
    own daemons listen. REPLICATION_LIST counts for members that have not said it yet.
+6. If no daemon answers when the leader leaves, a stand-in is started (stand_in.py).
 """
 
 import asyncio
@@ -23,6 +24,7 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from hadelect.config.model import Config
+from hadelect.core import planned_stop
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import (
     CommandFinished,
@@ -48,6 +50,7 @@ from hadelect.runtime.net.wire import (
     take_replica,
     words,
 )
+from hadelect.runtime.stand_in import StandIn
 
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
@@ -76,6 +79,7 @@ class ClientDeps:
     flush_seconds: float
     look: Callable[[], State]  # The member's present state.
     listed: Mapping[Name, str]  # The daemons' addresses by REPLICATION_LIST, this member's too.
+    stand_in: StandIn | None = None
 
 
 class ReplicationClient(Observer):
@@ -123,6 +127,17 @@ class ReplicationClient(Observer):
     def stepped(self, old: State, new: State) -> None:
         if self._outbox is not None:
             self._tell(new)
+        self._follow_leaving(new)
+
+    def _follow_leaving(self, state: State) -> None:
+        """Get a daemon for the last copy. Stop the scheduler at once if the lease runs out."""
+        needed = planned_stop.needs_daemon(state)
+        if self._deps.stand_in is not None:
+            self._deps.stand_in.follow(needed=needed, answers=self._answers)
+        if needed and planned_stop.lacks_majority(self._deps.rules(), state):
+            for run in [*self._asked.values()]:
+                if run.errand is CommandKind.COMPARE_STATE:
+                    self._end(run.id, Outcome.UNKNOWN, "the lease is running out")
 
     def _tell(self, state: State) -> None:
         daemons = self._all_daemons()
@@ -151,7 +166,10 @@ class ReplicationClient(Observer):
 
     def _request_for(self, run: Run) -> pb.FromHad:
         if run.errand is CommandKind.FLUSH_STATE:
-            return self._envelope(flush=pb.Flush(id=run.id, term=run.term, successor=run.new or ""))
+            patience = planned_stop.patience_ms(self._deps.rules(), self._deps.look())
+            to = run.new or ""
+            flush = pb.Flush(id=run.id, term=run.term, successor=to, patience_ms=patience)
+            return self._envelope(flush=flush)
         if run.errand is CommandKind.COMPARE_STATE:
             return self._envelope(compare=pb.Compare(id=run.id))
         state = self._deps.look()
@@ -167,9 +185,15 @@ class ReplicationClient(Observer):
     def _look_again(self, number: int) -> None:
         """End a command as unknown if the daemon does not answer now.
 
-        A daemon that answers may take its time; a silent one may have come back by now.
+        A daemon that answers may take its time; a silent one may have come back by now. A
+        stand-in that is starting is waited for.
         """
-        if not self._answers:
+        if self._answers or number not in self._asked:
+            return
+        stand_in = self._deps.stand_in
+        if stand_in is not None and stand_in.is_coming:
+            asyncio.get_running_loop().call_later(LONGEST_BACKOFF, self._look_again, number)
+        else:
             self._end(number, Outcome.UNKNOWN, self._no_answer_text())
 
     def _end(self, number: int, outcome: Outcome, because: str) -> None:
@@ -321,7 +345,9 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
     )
 
 
-def client_of(config: Config, driver: Driver, counting: Counting) -> ReplicationClient | None:
+def client_of(
+    config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
+) -> ReplicationClient | None:
     """None = no state is replicated to this member."""
     spec = config.replication
     if spec is None:
@@ -337,5 +363,6 @@ def client_of(config: Config, driver: Driver, counting: Counting) -> Replication
         flush_seconds=spec.flush_timeout,
         look=look,
         listed={Name(member.name): daemon.name for member, daemon in both},
+        stand_in=stand_in,
     )
     return ReplicationClient(deps, driver.hear, counting)

@@ -7,9 +7,11 @@
 2. RECEIPTS, which is never replicated, says `ns number` of each line once it is in LOG. So a
    number that stands there twice was lost with a copy of LOG and given again.
 3. JOURNAL as scheduler.py keeps it, for the same judge.
+4. At SIGTERM it writes one last line, as slurmctld saves its jobs. RECEIPTS.saves notes that.
 """
 
 import os
+import signal
 import sys
 import time
 
@@ -34,8 +36,11 @@ def main() -> None:
     began = time.monotonic_ns()
     tail = f" {os.environ['HADELECT_TERM']} {began} {os.environ['HADELECT_MEMBER']}\n".encode()
     first = number = last_number(log)
-    while True:
-        due = first + (time.monotonic_ns() - began) * RATE // 10**9
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    stops = False
+    while not stops:
+        stops = signal.SIGTERM in signal.sigpending()
+        due = max(first + (time.monotonic_ns() - began) * RATE // 10**9, number + stops)
         while number < due:
             number += 1
             os.write(log, b"103 %d.0 JobStatus %d\n" % (number // 10, number))
@@ -43,6 +48,8 @@ def main() -> None:
             if number % EVERY == 0:
                 os.write(journal, b"%d" % time.monotonic_ns() + tail)
         time.sleep(1 / RATE)
+    saves = os.open(f"{paths[-1]}.saves", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
+    os.write(saves, b"%d\n" % number)
 
 
 if __name__ == "__main__":

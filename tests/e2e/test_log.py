@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import pairwise
@@ -31,7 +31,8 @@ class Receipt:
 class Log:
     """The log of each host, and the receipts for all lines of all lives of the scheduler."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, heads: Sequence[Host] = ()) -> None:
+        """`heads`: the hosts that are no witnesses, if the pool has witnesses."""
         self._receipts = lab.journal.path.with_name("receipts")
         for host in lab.hosts:
             (host.home / "spool").mkdir()
@@ -40,7 +41,7 @@ class Log:
                 {
                     **lab.settings(host),
                     "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {arguments}",
-                    **replicating(lab.hosts, self.of(host)),
+                    **replicating(heads or lab.hosts, self.of(host)),
                 }
             )
 
@@ -55,6 +56,11 @@ class Log:
     def receipts(self) -> list[Receipt]:
         whole, _, _ = self._receipts.read_text().rpartition("\n")
         return [Receipt(*map(int, line.split())) for line in whole.splitlines()]
+
+    def saves(self) -> int:
+        """How often a scheduler was asked to stop, and had the time to write its last line."""
+        path = self._receipts.with_suffix(".saves")
+        return len(path.read_text().splitlines()) if path.exists() else 0
 
     def lost(self) -> list[Receipt]:
         """Receipts for lines that a later life of the scheduler did not find."""

@@ -275,7 +275,9 @@ async def test_a_last_copy_has_its_time(tmp_path: Path) -> None:
     """Then it failed, and the daemon is told that nobody waits."""
     async with both(tmp_path, flush_seconds=0.1) as (side, daemon):
         side.client.run(FLUSH)
-        assert (await daemon.hears("flush")).flush == pb.Flush(id=8, term=64, successor=B)
+        assert (await daemon.hears("flush")).flush == pb.Flush(
+            id=8, term=64, successor=B, patience_ms=0
+        )
         assert (await daemon.hears("cancel")).cancel.id == 8
         ran = await side.ran()
         assert (ran.outcome, ran.because) == (

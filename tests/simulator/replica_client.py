@@ -5,11 +5,14 @@
 2. A daemon that says nothing for SILENT_MS (it says something every second) does not answer.
    After OVERDUE_MS already its copy is not ready.
 3. Every errand ends: done, failed, or unknown because the daemon is silent.
+4. A leader that leaves starts a stand-in if no daemon runs (runtime/stand_in.py). The stand-in ends
+   with HAD or soon after the leadership, and the real daemon starts only then.
 """
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from hadelect.core import planned_stop
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import frozen_struct, replace
@@ -24,7 +27,7 @@ from tests.simulator.replica_faults import ReplicaFaults
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.replication import ReplicationDaemon
+    from tests.simulator.replication import ReplicationDaemon, Side
     from tests.simulator.world import World
 
 OVERDUE_MS = 1_200
@@ -33,6 +36,7 @@ WORD_MS = 800  # Between two words of the daemon, at the longest.
 DIAL_MS = (1, 1_000)  # Until HAD tries again to reach a daemon that was not there.
 AGAIN_MS = 50
 COMPARE_MS = 20
+LINGER_MS = 5_000
 EOF_MS = (0, 2)
 SILENT = "the replication daemon does not answer"
 
@@ -48,9 +52,12 @@ class Daemons:
 class ReplicaClient:
     """Of one machine, over the lives of both sides."""
 
-    def __init__(self, world: "World", faults: Callable[[], ReplicaFaults]) -> None:
+    def __init__(self, world: "World", faults: Callable[[], ReplicaFaults], side: "Side") -> None:
         self._world = world
         self._faults = faults
+        self._side = side
+        self._stand_in_is_coming = False
+        self._stand_in: ReplicationDaemon | None = None
         self._had: Daemon | None = None
         self._beside: ReplicationDaemon | None = None
         self._serial = 0  # Counts the streams.
@@ -71,6 +78,8 @@ class ReplicaClient:
 
     def replication_begins(self, daemon: "ReplicationDaemon") -> None:
         self._beside = daemon
+        self._stand_in = daemon if self._stand_in_is_coming else None
+        self._stand_in_is_coming = False
         had = self._had
         if had is not None:
             had.later(self._world.dice.randint(*DIAL_MS), self._dial, had)
@@ -93,11 +102,12 @@ class ReplicaClient:
     def had_gone(self, daemon: "Daemon") -> None:
         if daemon is not self._had:
             return
-        self._had = None
+        self._had, self._stand_in_is_coming = None, False
         if self._open and self._beside is not None:
             self._open = False
             delay = self._from_had.delay() + self._world.dice.randint(*EOF_MS)
             self._beside.later(delay, self._beside.hear_from_had, self._serial, HadGone())
+        self._end_stand_in(self._stand_in)
 
     def replication_gone(self, daemon: "ReplicationDaemon") -> None:
         if daemon is not self._beside:
@@ -152,6 +162,29 @@ class ReplicaClient:
     def stepped(self, had: "Daemon") -> None:
         if self._open and had is self._had:
             self._tell(had)
+        if had is self._had and planned_stop.needs_daemon(had.state):
+            self._follow_leaving(had)
+        elif self._stand_in is not None and had is self._had:
+            had.later(LINGER_MS, self._dismiss, had, self._stand_in)
+
+    def _follow_leaving(self, had: "Daemon") -> None:
+        if self._beside is None and not self._stand_in_is_coming:
+            self._stand_in_is_coming = True
+            self._world.counters["replication: a stand-in is started"] += 1
+            self._side.start_soon()
+        if planned_stop.lacks_majority(had.rules, had.state):
+            for run in self._asked.values():
+                if run.errand is CommandKind.COMPARE_STATE:
+                    had.later(0, self._end, had, run.id, Outcome.UNKNOWN, "")
+
+    def _dismiss(self, had: "Daemon", stand_in: "ReplicationDaemon") -> None:
+        if not planned_stop.needs_daemon(had.state):
+            self._end_stand_in(stand_in)
+
+    def _end_stand_in(self, stand_in: "ReplicationDaemon | None") -> None:
+        if stand_in is not None and stand_in is self._beside:
+            self._stand_in = None
+            self._side.kill()
 
     def _tell(self, had: "Daemon") -> None:
         members = had.rules.identity.members
@@ -189,7 +222,7 @@ class ReplicaClient:
 
     def _question(self, had: "Daemon", run: Run) -> ReplicationEvent:
         if run.errand is CommandKind.FLUSH_STATE:
-            return Flush(run.id, run.term, run.new)
+            return Flush(run.id, run.term, run.new, planned_stop.patience_ms(had.rules, had.state))
         return Prepare(run.id, run.term, newest_heard(had.state), led_before(had.state))
 
     def _say(self, word: "ReplicationEvent | Daemons") -> None:
@@ -204,7 +237,11 @@ class ReplicaClient:
             self._end(had, number, Outcome.FAILED, "not done in time (REPLICATION_FLUSH_TIMEOUT)")
 
     def _look_again(self, had: "Daemon", number: int) -> None:
-        if had is self._had and not self._answers:
+        if had is not self._had or self._answers or number not in self._asked:
+            return
+        if self._stand_in_is_coming or (self._stand_in and self._stand_in is self._beside):
+            had.later(DIAL_MS[1], self._look_again, had, number)
+        else:
             self._end(had, number, Outcome.UNKNOWN, SILENT)
 
     def _end(self, had: "Daemon", number: int, outcome: Outcome, because: str) -> None:

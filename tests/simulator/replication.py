@@ -69,7 +69,7 @@ class Side(Replication):
         self.pool = pool
         self.machine = machine
         self.store = ReplicaStore(machine, pool.referees)
-        self.client = ReplicaClient(machine.world, lambda: pool.faults)
+        self.client = ReplicaClient(machine.world, lambda: pool.faults, self)
         self.writer = Writer(self)
         self.daemon: ReplicationDaemon | None = None
         self.lives = 0
@@ -82,6 +82,9 @@ class Side(Replication):
     # -- its life --------------------------------------------------------------------------------
 
     def power_on(self) -> None:
+        self.start_soon()
+
+    def start_soon(self) -> None:
         self._start_in(self.pool.world.dice.randint(*self.faults.start_ms))
 
     def _start_in(self, length_ms: int) -> None:

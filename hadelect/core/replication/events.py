@@ -95,6 +95,8 @@ class Flush:
     id: int
     term: Term
     successor: Name | None = None  # None: any reachable member.
+    # How long to wait for a daemon that is away (core/planned_stop.py); None: HAD does not say.
+    patience_ms: Millis | None = None
 
 
 @frozen_struct

@@ -15,7 +15,7 @@ def on_flush(state: Draft, asked: Flush) -> None:
     # HAD asks again if we were restarted, and its leadership may have a new term by then.
     term = state.had.update.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
-    state.had = replace(state.had, flushing=flushing)
+    state.had = replace(state.had, flushing=replace(flushing, patience_ms=asked.patience_ms))
     state.job = replace(state.job, again_at=state.now)
 
 
@@ -49,10 +49,24 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
         return ""
     if lasted >= rules.flush_ms:
         return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
-    reached = any(peer.up for peer in state.peers if wanted in {None, peer.name})
-    if lasted >= rules.silent_ms and not reached:
+    if not may_be_reached(rules, state, flushing):
         return f"the replication daemon of {wanted or 'any other member'} cannot be reached"
     return None
+
+
+def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
+    """Return whether the successor's daemon is connected, or may connect soon.
+
+    A daemon that is away may be restarting. HAD says how long to wait for it. That wait is short if
+    a third member has our version, because the successor can fetch it from there.
+    """
+    wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
+    if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:
+        return True
+    patience = flushing.patience_ms
+    if patience is None or is_elsewhere(rules, state, None):
+        patience = rules.silent_ms
+    return state.now < max([flushing.since, *[peer.heard_at for peer in wanted]]) + patience
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:

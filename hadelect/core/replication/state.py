@@ -137,6 +137,7 @@ class Flushing:
     since: Millis
     before: int  # The id of the last earlier work, which may lack the last write.
     snapped: bool = False  # The last write is in `held`.
+    patience_ms: Millis | None = None  # As in Flush.
 
 
 @frozen_struct

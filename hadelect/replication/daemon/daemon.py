@@ -302,6 +302,7 @@ class Daemon:
         self._http: HttpServer | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._watching: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
@@ -311,7 +312,8 @@ class Daemon:
             self.store.compare_early()
             loop.call_soon_threadsafe(answer)
 
-        self._worker.begin(compare)
+        # A write after the comparison must be noticed, so the watches come first.
+        self._watching.add_done_callback(lambda _: self._worker.begin(compare))
 
     def _setup_deps(self) -> SetupDeps:
         return SetupDeps(
@@ -386,6 +388,7 @@ class Daemon:
         await self._socket_server.start()
         await self.state_view.refreshed()
         await self.trigger.start()
+        self._watching.set_result(None)
         world = World(
             self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
         )

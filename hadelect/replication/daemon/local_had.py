@@ -181,7 +181,9 @@ def event_of(message: pb.FromHad) -> Event | None:
         case "flush":
             flush = message.flush
             successor = Name(text(flush.successor, "successor")) if flush.successor else None
-            return Flush(number(flush.id, "id"), Term(number(flush.term, "term")), successor)
+            term, has_patience = Term(number(flush.term, "term")), flush.HasField("patience_ms")
+            patience = Millis(number(flush.patience_ms, "patience")) if has_patience else None
+            return Flush(number(flush.id, "id"), term, successor, patience)
         case "cancel":
             return Unwanted(number(message.cancel.id, "id"))
     return None

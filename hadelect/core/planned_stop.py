@@ -1,0 +1,52 @@
+"""What a leader waits for when daemons around it are stopped, and when it must not wait.
+
+Administrators stop and restart the daemons in every order, and on all members at once. So a daemon
+that is away now may be back in a moment, or may stay away. The functions here only read.
+"""
+
+from hadelect.core.queries import electors_heard, reaches
+from hadelect.core.state import State
+from hadelect.core.vocabulary import Millis, Rules
+
+RESTART_MS = 10_000  # A daemon that is restarted is back within this time.
+
+
+def needs_daemon(state: State) -> bool:
+    """Return whether this member leaves its leadership, and must still copy the last writes."""
+    return state.leaving is not None and state.leading is not None and state.leading.started
+
+
+def lacks_majority(rules: Rules, state: State) -> bool:
+    """Return whether so many voters are gone that the leader's lease cannot be renewed.
+
+    The scheduler is killed when that lease ends. Nothing may delay its orderly stop then.
+    """
+    renews = rules.counts_votes and not rules.holds
+    return renews and electors_heard(rules, state, state.now) < rules.majority
+
+
+def is_deserted(rules: Rules, state: State) -> bool:
+    """Return whether the leader should stop its scheduler now, because its voters were stopped.
+
+    Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
+    12.5. If neither is back at 11.0, the leader stops the scheduler, which can then save its state.
+    """
+    voters = rules.electorates[0]
+    gone = [peer for peer in state.peers if peer.gone and peer.name in voters]
+    too_few = len(voters) - len(gone) < rules.majority and lacks_majority(rules, state)
+    leading = state.leading
+    return too_few and leading is not None and leading.deadline - state.now <= rules.lease_ms // 2
+
+
+def patience_ms(rules: Rules, state: State) -> Millis:
+    """Return how long the last copy waits for another head node's replication daemon to appear.
+
+    Example: the only standby was stopped 4 s ago. It may be restarting, so the copy waits 6 s more.
+    If it was stopped a minute ago, the copy does not wait.
+    """
+    silences = [
+        0 if reaches(rules, peer, state.now) else state.now - peer.heard_at
+        for peer in state.peers
+        if peer.name in rules.identity.members
+    ]
+    return Millis(RESTART_MS - min([*silences, RESTART_MS]))

@@ -1,0 +1,71 @@
+"""Replication daemons are stopped and started while the last writes are on their way."""
+
+import pytest
+
+from hadelect.core.replication.effects import Fetch
+from hadelect.core.replication.events import Failure, Flush
+from hadelect.core.vocabulary import Millis, Name
+from tests.core.replication.policies import A, B, C, Pool
+from tests.core.replication.test_policy import FIRST, leading
+
+
+def flushing(pool: Pool, successor: Name | None, patience_ms: int) -> None:
+    """A's scheduler writes once more and ends, and HAD asks for the last copy."""
+    pool.daemons[A].write(2, seen=False)
+    pool.running.discard(A)
+    pool.serial += 1
+    pool.daemons[A].feed(Flush(pool.serial, FIRST, successor, Millis(patience_ms)))
+    pool.run()
+
+
+def alone() -> Pool:
+    """A has led for a while, and the other daemons have just been stopped."""
+    pool = leading()
+    pool.wait(6_000)
+    pool.stop(B)
+    pool.stop(C)
+    return pool
+
+
+@pytest.mark.parametrize("successor", [B, None])
+def test_the_last_copy_waits_for_a_daemon_that_is_restarted(successor: Name | None) -> None:
+    pool = alone()
+    flushing(pool, successor, 10_000)
+    pool.wait(8_000)
+    pool.start(B)
+    pool.wait(1_000)
+    assert (answer := pool.answer(A))
+    assert answer.ok
+    assert pool.live(B) == [1, 2]
+
+
+def test_the_last_copy_does_not_wait_for_members_that_are_gone() -> None:
+    """The last writes become a version all the same."""
+    pool = alone()
+    before = pool.daemons[A].state.version
+    flushing(pool, None, 0)
+    assert (answer := pool.answer(A))
+    assert not answer.ok
+    assert pool.daemons[A].state.version != before
+
+
+def test_the_wait_counts_from_the_last_word_of_the_successors_daemon() -> None:
+    pool = leading()
+    pool.stop(C)
+    pool.daemons[B].fails[Fetch] = Failure.PEER
+    flushing(pool, B, 10_000)
+    pool.wait(12_000)
+    pool.stop(B)
+    pool.wait(8_000)
+    assert pool.answer(A) is None
+    pool.wait(3_000)
+    assert pool.answer(A)
+
+
+def test_the_wait_is_short_if_a_third_member_has_the_last_writes() -> None:
+    pool = leading()
+    pool.stop(B)
+    flushing(pool, B, 10_000)
+    pool.wait(3_600)
+    assert pool.answer(A)
+    assert pool.live(C) == [1, 2]
