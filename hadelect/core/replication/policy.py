@@ -19,6 +19,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import (
     flush,
     lag,
+    late_leader,
     lines,
     orders,
     prepare,
@@ -113,7 +114,8 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:
     """After each event: continue HAD's requests, begin the next work, send reports."""
     reports.persist(state)
-    prepare.continue_prepare(rules, state)
+    if not late_leader.delays_prepare(rules, state):
+        prepare.continue_prepare(rules, state)
     flush.continue_flush(rules, state)
     orders.check_waiting_restore(state)
     reports.persist(state)
@@ -190,6 +192,7 @@ def on_word_of_had(
             state.had = replace(state.had, named=NO_TERM, away_until=until)
         case Prepare():
             prepare.on_prepare(rules, state, event)
+            late_leader.announce_wait(rules, state)
         case Flush():
             flush.on_flush(state, event)
         case Unwanted():

@@ -409,7 +409,7 @@ def test_what_a_later_leader_may_have_written_is_said() -> None:
     pool.wait(6_000)
     assert not pool.daemons[C].replica.ready
     assert pool.prepare(C, THIRD) is None  # B may be about to come back.
-    pool.wait(2_000)
+    pool.wait(25_000)
     answer = pool.answer(C)
     assert answer
     assert answer.ok

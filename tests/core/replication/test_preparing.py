@@ -127,7 +127,7 @@ def test_a_new_daemon_gives_its_peers_the_time_to_come() -> None:
     pool.wait(1_000)
     assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND) is None
-    pool.wait(3_900)
+    pool.wait(28_900)
     assert pool.answer(B) is None
     pool.wait(200)
     assert pool.answer(B)
@@ -478,7 +478,9 @@ def test_what_was_fetched_counts_though_its_sender_is_gone() -> None:
     pool.stop(B)
     crashed(pool)
     pool.daemons[B] = Daemon(pool, B, pool.disks[B])
-    pool.lead(B, SECOND)
+    assert pool.prepare(B, SECOND) is None
+    pool.wait(30_000)  # A may be about to come back.
+    assert pool.answer(B)
     assert pool.live(B) == [1, 2]
 
 
@@ -655,6 +657,7 @@ def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
     pool.disks[B].live = frozenset({1, 8})
     pool.start(B)
     assert not pool.daemons[B].replica.ready
+    pool.wait(2_000)  # C tells it that A's leadership has ended.
     assert answered(pool, B, 2)[0]
     assert (pool.live(B), pool.disks[B].asides) == ([1], [{1, 8}])
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from hadelect.core.replication.effects import Fetch
+from hadelect.core.replication.effects import Fetch, Matter
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policies import A, B, C, Pool
-from tests.core.replication.test_policy import FIRST, leading
+from tests.core.replication.policies import A, B, C, Pool, said
+from tests.core.replication.test_policy import FIRST, SECOND, leading
 
 
 def flushing(pool: Pool, successor: Name | None, patience_ms: int) -> None:
@@ -69,3 +69,20 @@ def test_the_wait_is_short_if_a_third_member_has_the_last_writes() -> None:
     pool.wait(3_600)
     assert pool.answer(A)
     assert pool.live(C) == [1, 2]
+
+
+def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
+    """A was stopped last, so only its own disk has the last writes. It is started last, too."""
+    pool = alone()
+    flushing(pool, None, 0)
+    pool.end()
+    pool.stop(A)
+    pool.start(B, C)
+    assert pool.prepare(B, SECOND) is None
+    assert "waits up to 30 s for cm1" in said(pool.daemons[B], Matter.OPERATOR)[0]
+    pool.wait(20_000)
+    assert pool.answer(B) is None
+    pool.start(A)
+    pool.wait(6_000)
+    assert (answer := pool.answer(B))
+    assert (answer.ok, answer.because, pool.live(B)) == (True, "", [1, 2])

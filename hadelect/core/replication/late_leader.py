@@ -1,0 +1,46 @@
+"""After a restart of the whole pool, a new leader waits for the member that led last.
+
+If all head nodes are rebooted at once, the leader's last writes reach nobody. They are on its own
+disk, and its machine may be the last one to come back. A failover never waits here, because the
+standbys have heard the leader since their own start.
+"""
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import lag, lines
+from hadelect.core.replication.effects import Matter
+from hadelect.core.replication.records import LONG_AGO
+from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.vocabulary import Millis, Name
+
+
+def awaited(rules: ReplicationRules, state: State) -> Name | None:
+    """Return the last leader if a start should still wait for its replication daemon.
+
+    The wait ends REPLICATION_FLUSH_TIMEOUT after our own start, or with an operator's consent.
+    """
+    term = state.terms.highest_foreign
+    last = state.peer(Name(lines.leader_of(rules, term)))
+    if last is None or last.heard_at > LONG_AGO or term <= state.provenance.term:
+        return None
+    # A member that saw that leadership end has had the chance to get its last writes.
+    settled = state.leadership.end_seen or state.consent.loss or state.shares_with or state.writes
+    over = state.now >= state.began + rules.flush_ms or lag.too_old(rules, state)
+    return None if settled or over else last.name
+
+
+def announce_wait(rules: ReplicationRules, state: Draft) -> None:
+    """Log why the Prepare that has just come is not answered at once."""
+    if name := awaited(rules, state):
+        left = (state.began + rules.flush_ms - state.now) / 1000
+        words = f"waits up to {left:.0f} s for {name}, which led last and may have later writes"
+        state.tell(Matter.OPERATOR, words, state.version)
+
+
+def delays_prepare(rules: ReplicationRules, state: Draft) -> bool:
+    """Return whether HAD's Prepare must wait. Once that member is back, it gets time to answer."""
+    preparing = state.had.preparing
+    if preparing is None or awaited(rules, state) is None:
+        return False
+    until = Millis(min(state.now + rules.young_ms, state.began + rules.flush_ms))
+    state.had = replace(state.had, preparing=replace(preparing, until=max(preparing.until, until)))
+    return True
