@@ -7,7 +7,7 @@
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.prepare import ACCEPT, has_not_answered, how_to_go_on
@@ -160,6 +160,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     if lag.too_old(rules, state):
         return False, stale(state, lacks=lacks) + way_out(state)
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
+    heard = heard and late_leader.awaited(rules, state) is None
     return heard and not state.live.dirty and not terms.others_led_since(state), ""
 
 

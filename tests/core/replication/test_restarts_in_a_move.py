@@ -78,9 +78,11 @@ def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
     pool.end()
     pool.stop(A)
     pool.start(B, C)
+    pool.wait(10_000)
+    assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND) is None
-    assert "waits up to 30 s for cm1" in said(pool.daemons[B], Matter.OPERATOR)[0]
-    pool.wait(20_000)
+    assert "waits up to 20 s for cm1" in said(pool.daemons[B], Matter.OPERATOR)[0]
+    pool.wait(10_000)
     assert pool.answer(B) is None
     pool.start(A)
     pool.wait(6_000)
