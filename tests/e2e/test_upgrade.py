@@ -12,10 +12,11 @@ import pytest
 from tests.e2e.administrator import typed
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, Pool, until
-from tests.e2e.releases import RELEASED, ROOT, WITHOUT_PROVENANCE, unpacked
+from tests.e2e.releases import RELEASED, ROOT, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, unpacked
 from tests.e2e.test_log import Log, lag, whole
 
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
+RELEASES = [RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN]
 
 
 class Site:
@@ -66,7 +67,7 @@ class Site:
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASED, WITHOUT_PROVENANCE])
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     build: Callable[[Pool], Lab], tmp_path: Path, way: str, release: str
@@ -104,7 +105,7 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASED, WITHOUT_PROVENANCE])
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.timeout(900)
 def test_a_second_upgrade_follows_a_way_back(
     build: Callable[[Pool], Lab], tmp_path: Path, release: str
@@ -123,6 +124,33 @@ def test_a_second_upgrade_follows_a_way_back(
     whole(site.log, site.current())
     site.is_quiet()
     site.lab.never_two()
+
+
+@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
+    build: Callable[[Pool], Lab], tmp_path: Path, release: str
+) -> None:
+    """Its replication daemon is stopped first, so its stand-in makes the last copy."""
+    earlier = unpacked(release, tmp_path / "released")
+    site = Site(build(Pool("majority")))
+    for host in site.lab.hosts:
+        host.environment["PYTHONPATH"] = str(earlier)
+        site.start(host)
+    upgraded = site.lab.peers(site.lab.calm())[0]
+    site.install(upgraded, ROOT)
+    site.lab.led_by(upgraded)
+    site.current()
+    assert upgraded.replication is not None
+    upgraded.replication.terminate()
+    assert upgraded.replication.wait(END) == 0
+    site.install(upgraded, ROOT)
+    assert not site.log.lost()
+    whole(site.log, site.current())
+    site.lab.never_two()
+    for host in site.lab.hosts:
+        typed(host, "status")
 
 
 def changes_to(lab: Lab, host: Host, release: Path) -> None:

@@ -8,6 +8,7 @@ import ssl
 import tempfile
 from pathlib import Path
 
+from tests.e2e.releases import unpacked
 from tests.real.machines import run
 
 CHECKOUT = Path(__file__).parents[2]
@@ -45,13 +46,27 @@ def built(root: Path, *, later: bool = False) -> Path:
     return package
 
 
-def _build(root: Path, names: list[str], noted: str, into: Path) -> None:
+def released(root: Path, commit: str) -> Path:
+    """The package of an earlier release. It is built once, and kept beside `root`."""
+    kept = root.parent / f"package-{commit}"
+    with (root.parent / "packages.lock").open("w") as lock, tempfile.TemporaryDirectory() as home:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not kept.exists():
+            source = unpacked(commit, Path(home, "source"), *SHIPPED[1:])
+            names = [str(path.relative_to(source)) for path in source.rglob("*") if path.is_file()]
+            noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", commit)
+            _build(root, names, noted, kept, source)
+    (package,) = kept.glob("*.deb")
+    return package
+
+
+def _build(root: Path, names: list[str], noted: str, into: Path, checkout: Path = CHECKOUT) -> None:
     with tempfile.TemporaryDirectory(dir=root.parent) as directory:
         home = Path(directory)
         source = home / "upper/source"
         for name in names:
             (source / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(CHECKOUT / name, source / name)
+            shutil.copy(checkout / name, source / name)
         (source / "hadelect/built_from").write_text(noted)
         for name in ("work", "root"):
             (home / name).mkdir()

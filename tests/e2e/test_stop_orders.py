@@ -1,0 +1,261 @@
+"""The two daemons of a member are stopped and restarted in every order, and no write is lost.
+
+The scheduler has acknowledged each line in its receipts. It also saves one last line when it is
+asked to stop, as slurmctld saves its jobs.
+"""
+
+import os
+import signal
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.e2e import lan
+from tests.e2e.host import END, Host, Part
+from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.test_log import FRESH, Log, lag, whole
+from tests.processes import command_of, is_alive
+
+Build = Callable[[Pool], Lab]
+APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`.
+
+
+class Site:
+    """Two head nodes and a witness, and what systemd does on them."""
+
+    def __init__(self, build: Build, hosts: int = 3, witnesses: int = 1) -> None:
+        self.lab = lab = build(Pool("majority", hosts=hosts, witnesses=witnesses))
+        self.heads, self.witnesses = lab.hosts[: hosts - witnesses], lab.hosts[hosts - witnesses :]
+        self.log = Log(lab, self.heads)
+        self.start(*lab.hosts)
+        lab.calm()
+        self.is_ok()
+
+    def start(self, *hosts: Host) -> None:
+        for host in hosts:
+            if host in self.heads and not replicates(host):
+                host.start_replication()
+            if not host.up:
+                host.start()
+
+    def roles(self) -> tuple[Host, Host]:
+        """The leader, and the first standby."""
+        leader = self.lab.settled()
+        return leader, next(head for head in self.heads if head is not leader)
+
+    def is_ok(self) -> None:
+        """Wait until the copies are fresh and `status` is OK."""
+        leader = self.lab.settled()
+
+        def fresh() -> bool:
+            return all(self.log.of(head).exists() and lag(head) < FRESH for head in self.heads)
+
+        def healthy() -> bool:
+            return fresh() and leader.cli("status").returncode == 0
+
+        until(healthy, self.lab.pool.bound, lambda: leader.cli("status").stdout)
+
+    def lost_nothing(self) -> None:
+        """With all daemons started again, every line is there once, and nothing alarms."""
+        self.start(*self.lab.hosts)
+        self.is_ok()
+        assert not self.log.lost()
+        whole(self.log, self.lab.settled())
+        self.lab.never_two()
+        until(lambda: not any(map(stand_ins, self.heads)), END, lambda: "a stand-in stays")
+        self.is_ok()
+        assert all(map(replicates, self.heads))
+
+    def hold_the_last_copy(self, leader: Host, standby: Host) -> None:
+        """Stop the leader's HAD. Its last copy cannot end: the standby's daemon is frozen."""
+        assert standby.replication is not None
+        standby.replication.send_signal(signal.SIGSTOP)
+        leader.signal(signal.SIGTERM, Part.SUPERVISOR)
+        until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+
+
+def replicates(host: Host) -> bool:
+    return host.replication is not None and host.replication.poll() is None
+
+
+def stand_ins(host: Host) -> list[int]:
+    """The pids of the replication daemons that its HAD has started."""
+    wanted = {"hadelect.replication", "--member"}
+    return [pid for pid in lan.inhabitants(host.namespace) if wanted <= set(command_of(pid))]
+
+
+def stop(host: Host, *units: str) -> None:
+    """As `systemctl stop`: one signal after the other, and then it waits for all."""
+    services = [service for unit in units if (service := getattr(host, unit)) is not None]
+    for service in services:
+        service.terminate()
+        time.sleep(APART)
+    for service in services:
+        assert service.wait(2 * END) == 0, host.tail()
+
+
+def wait_for_end(host: Host) -> None:
+    assert host.had is not None
+    assert host.had.wait(2 * END) == 0, host.tail()
+
+
+def test_replication_is_stopped_long_before_had(build: Build) -> None:
+    site = Site(build)
+    leader, standby = site.roles()
+    stop(leader, "replication")
+    until(lambda: lag(standby) > FRESH, END, lambda: "the standby does not fall behind")
+    assert not stand_ins(leader)
+    stop(leader, "had")
+    assert not stand_ins(leader)
+    assert site.lab.settled() is standby
+    site.lost_nothing()
+
+
+@pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
+@pytest.mark.parametrize("witnesses", [1, 0], ids=["two heads", "three heads"])
+def test_both_are_stopped_with_one_command(
+    build: Build, units: tuple[str, str], witnesses: int
+) -> None:
+    """The old leader stays away until another member leads, as in a reboot."""
+    site = Site(build, witnesses=witnesses)
+    leader, _ = site.roles()
+    stop(leader, *units)
+    leader.power_off()
+    leader.new_boot()
+    assert site.lab.settled() is not leader
+    site.lost_nothing()
+
+
+@pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
+def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str, str]) -> None:
+    site = Site(build)
+
+    def restart(host: Host) -> None:
+        stop(host, *units)
+        site.start(host)
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(restart, site.heads))
+    site.lost_nothing()
+
+
+@pytest.mark.parametrize("blow", [signal.SIGTERM, signal.SIGKILL], ids=lambda blow: blow.name)
+@pytest.mark.parametrize("then", ["stays away", "is started again"])
+def test_replication_ends_in_the_middle_of_the_last_copy(
+    build: Build, blow: signal.Signals, then: str
+) -> None:
+    """A real daemon that is started beside the stand-in waits for it, and then takes over."""
+    site = Site(build)
+    leader, standby = site.roles()
+    site.hold_the_last_copy(leader, standby)
+    assert leader.replication is not None
+    assert standby.replication is not None
+    leader.replication.send_signal(blow)
+    leader.replication.wait(END)
+    until(lambda: stand_ins(leader), END, lambda: "no stand-in is started")
+    if then == "is started again":
+        leader.start_replication()
+    standby.replication.send_signal(signal.SIGCONT)
+    wait_for_end(leader)
+    assert site.lab.settled() is standby
+    assert replicates(leader) == (then == "is started again")
+    site.lost_nothing()
+
+
+def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build: Build) -> None:
+    site = Site(build)
+    leader, standby = site.roles()
+    site.hold_the_last_copy(leader, standby)
+    time.sleep(4)  # The story: the copy has already lasted longer than a silent daemon is trusted.
+    assert standby.replication is not None
+    standby.replication.kill()
+    standby.replication.wait(END)
+    standby.start_replication()
+    wait_for_end(leader)
+    leader.power_off()
+    assert site.lab.settled() is standby
+    site.lost_nothing()
+
+
+def test_the_stand_in_dies_with_had(build: Build) -> None:
+    """Even if it is frozen. It has served before, so it is past its own start."""
+    site = Site(build)
+    leader, standby = site.roles()
+    stop(leader, "replication")
+    connections = leader.log.read_text().count("the HAD of this member is connected")
+    site.hold_the_last_copy(leader, standby)
+    until(
+        lambda: leader.log.read_text().count("the HAD of this member is connected") > connections,
+        END,
+        leader.tail,
+    )
+    (pid,) = stand_ins(leader)
+    os.kill(pid, signal.SIGSTOP)
+    leader.kill(Part.DAEMON)
+    until(lambda: not is_alive(pid), END, leader.processes)
+
+
+@pytest.mark.parametrize("command", ["handover", "drain"])
+def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str) -> None:
+    """It is refused. With --force a stand-in makes the last copy, and ends by itself."""
+    site = Site(build)
+    leader, standby = site.roles()
+    stop(leader, "replication")
+    words = (command, *([leader.name] if command == "drain" else []), "--reason", "trial")
+    assert leader.cli(*words, within=90).returncode == 1
+    assert not stand_ins(leader)
+    forced = leader.cli(*words, "--force", within=90)
+    assert forced.returncode == 0, forced.stdout + forced.stderr
+    until(lambda: standby.controllees() and not stand_ins(leader), END, leader.processes)
+    leader.cli("undrain", leader.name)
+    site.lost_nothing()
+
+
+def test_a_restart_of_replication_alone_moves_nothing(build: Build) -> None:
+    site = Site(build)
+    leader, _ = site.roles()
+    before = site.lab.ran()
+    stop(leader, "replication")
+    site.lost_nothing()
+    assert site.lab.ran().pid == before.pid
+    assert "stand-in" not in leader.log.read_text()
+
+
+@pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])
+def test_the_whole_pool_is_stopped_and_started_again(build: Build, order: str) -> None:
+    """The scheduler is stopped in order, not killed at the end of its lease."""
+    site = Site(build)
+    leader, standby = site.roles()
+    hosts, saves = [leader, standby, *site.witnesses], site.log.saves()
+    with ThreadPoolExecutor(len(hosts) if order == "all at once" else 1) as threads:
+        in_order = hosts[::-1] if order == "leader last" else hosts
+        list(threads.map(lambda host: stop(host, "replication", "had"), in_order))
+    assert site.log.saves() > saves
+    site.lost_nothing()
+
+
+def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> None:
+    """The other members are stopped, and the administrator does not get to the leader in time."""
+    site = Site(build)
+    leader, standby = site.roles()
+    saves = site.log.saves()
+    for host in (standby, *site.witnesses):
+        stop(host, "replication", "had")
+    until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+    assert site.log.saves() == saves + 1
+    stop(leader, "replication", "had")
+    site.lost_nothing()
+
+
+def test_the_last_leader_is_started_last(build: Build) -> None:
+    """All machines are rebooted at once, and the one with the last writes needs longest."""
+    site = Site(build)
+    leader, standby = site.roles()
+    for host in (standby, leader, *site.witnesses):
+        stop(host, "had", "replication")
+    site.start(standby, *site.witnesses)
+    until(lambda: (standby.status() or {}).get("leader"), END, standby.tail)
+    time.sleep(8)  # The story: its boot takes so much longer.
+    site.lost_nothing()
