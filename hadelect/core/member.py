@@ -338,6 +338,7 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         case Goodbye():
             state.update_peer(replace(state.peer(sender), gone=True))
             candidate.count_without(rules, state)
+            resign.resign_if_deserted(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
             if view.standing and view.life != life:

@@ -9,6 +9,7 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Rules
 
 RESTART_MS = 10_000  # A daemon that is restarted is back within this time.
+SAVE_MS = 5_000  # A scheduler gets so long to save its state before its deadline, if possible.
 
 
 def needs_daemon(state: State) -> bool:
@@ -29,13 +30,13 @@ def is_deserted(rules: Rules, state: State) -> bool:
     """Return whether the leader should stop its scheduler now, because its voters were stopped.
 
     Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
-    12.5. If neither is back at 11.0, the leader stops the scheduler, which can then save its state.
+    12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.
     """
     voters = rules.electorates[0]
     gone = [peer for peer in state.peers if peer.gone and peer.name in voters]
     too_few = len(voters) - len(gone) < rules.majority and lacks_majority(rules, state)
     leading = state.leading
-    return too_few and leading is not None and leading.deadline - state.now <= rules.lease_ms // 2
+    return too_few and leading is not None and leading.deadline - state.now <= SAVE_MS
 
 
 def patience_ms(rules: Rules, state: State) -> Millis:

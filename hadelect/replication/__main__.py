@@ -5,6 +5,7 @@
    every instant, and the leader does not change.
 3. It yields the processor to HAD: lower priority, batch scheduling.
 4. HAD may run it as a stand-in for the last copy. The real daemon then waits for its end.
+5. If it is asked to stop while its HAD leaves the leadership, it finishes the last copy first.
 """
 
 import asyncio
@@ -39,6 +40,7 @@ NICE = 5
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
 KEPT = 32 << 20  # Bytes.
 STOP_SECONDS = 5.0  # Then a clean stop is given up: a disk hangs.
+LAST_COPY_SECONDS = 20.0  # With STOP_SECONDS, this stays below the unit's TimeoutStopSec.
 WAITS = "hadelect: HAD's stand-in or another daemon starts or runs here: waiting for it\n"
 NOT_NEEDED = "the stand-in for the last copy does not start: a replication daemon runs here"
 
@@ -135,9 +137,18 @@ class Process:
             end(1)
         self._stopping = True
         self._systemd.stopping()
-        self._daemon.note("clean stop")
-        self._daemon.stop_soon()
-        asyncio.get_running_loop().call_later(STOP_SECONDS, end, 1)
+        leaves = self._daemon.local.update.leaving
+        self._daemon.note("clean stop, after the last copy" if leaves else "clean stop")
+        self._stop_after_last_copy(asyncio.get_running_loop().time() + LAST_COPY_SECONDS)
+
+    def _stop_after_last_copy(self, latest: float) -> None:
+        assert self._daemon is not None
+        loop = asyncio.get_running_loop()
+        if self._daemon.local.update.leaving and loop.time() < latest:
+            loop.call_later(turns.LOOK_SECONDS, self._stop_after_last_copy, latest)
+        else:
+            self._daemon.stop_soon()
+            loop.call_later(STOP_SECONDS, end, 1)
 
     def _crashed(self) -> NoReturn:
         text = traceback.format_exc()

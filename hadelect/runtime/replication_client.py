@@ -57,6 +57,7 @@ PROTOCOL = 1
 OVERDUE_SECONDS = 1.2
 SILENT_SECONDS = 3.0
 COMPARE_SECONDS = 5.0  # A planned stop waits so long at most; daemons of 0.2.0 never answer.
+STAND_IN_SECONDS = 15.0  # It waits so much longer for a stand-in. The scheduler serves meanwhile.
 LONGEST_BACKOFF = 1.0  # Seconds between two attempts to connect.
 
 
@@ -111,8 +112,7 @@ class ReplicationClient(Observer):
             seconds = self._deps.flush_seconds
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
         if effect.errand is CommandKind.COMPARE_STATE:
-            give_up = partial(self._end, effect.id, Outcome.UNKNOWN, "not done in time")
-            self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, give_up)
+            self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, self._uncompared, effect.id)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
     def cancel(self, effect: Cancel) -> None:
@@ -181,6 +181,14 @@ class ReplicationClient(Observer):
         self._say(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
+
+    def _uncompared(self, number: int) -> None:
+        """A stand-in gets more time: if it misses the scheduler's end, it must save a copy."""
+        give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
+        if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
+            self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
+        else:
+            give_up()
 
     def _look_again(self, number: int) -> None:
         """End a command as unknown if the daemon does not answer now.

@@ -3,9 +3,10 @@
 from hadelect.core import planned_stop
 from hadelect.core.effects import EndLeadership
 from hadelect.core.events import Shutdown
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Goodbye
 from hadelect.core.vocabulary import Arbitration, Millis
-from tests.core.member import A, B, C, ack, leader_of, of, reasons, rules_of
+from tests.core.member import A, B, C, ack, leader_of, of, reasons, rules_of, with_peer
 
 
 def test_only_a_leader_that_leaves_needs_a_replication_daemon() -> None:
@@ -30,25 +31,24 @@ def test_the_last_copy_waits_only_for_a_head_node_that_may_be_restarting() -> No
 
 
 def test_a_leader_whose_voters_were_stopped_stops_its_scheduler_in_order() -> None:
-    """It does so early enough for the scheduler to save its state before the deadline."""
+    """It does so at once, so that the scheduler can save its state before the deadline."""
     leader = leader_of(rules_of(), B, C)
-    for voter in (B, C):
-        ack(leader, voter)
-        leader.hear(voter, Goodbye("clean stop"))
-    assert not of(leader.wait(500), EndLeadership)
-    told = leader.wait(1_000)
+    ack(leader, C)
+    assert not of(leader.hear(B, Goodbye("clean stop")), EndLeadership)
+    told = leader.hear(C, Goodbye("clean stop"))
     assert [stop.kill for stop in of(told, EndLeadership)] == [False]
     assert "so many members were stopped" in reasons(told)
 
 
-def test_a_voter_that_is_back_at_once_saves_the_scheduler() -> None:
+def test_a_long_lease_gives_stopped_voters_the_time_to_come_back() -> None:
     leader = leader_of(rules_of(), B, C)
+    assert leader.state.leading
+    far = replace(leader.state.leading, deadline=Millis(leader.now + 12_000))
+    leader.state = replace(leader.state, leading=far)
     for voter in (B, C):
-        ack(leader, voter)
-        leader.hear(voter, Goodbye("clean stop"))
-    for _ in range(10):
-        assert not of(leader.wait(500), EndLeadership)
-        ack(leader, B)
+        leader.state = with_peer(leader.state, replace(leader.state.peer(voter), gone=True))
+    assert not planned_stop.is_deserted(leader.rules, leader.state)
+    assert planned_stop.is_deserted(leader.rules, replace(leader.state, now=leader.now + 7_000))
 
 
 def test_voters_that_are_only_silent_leave_the_scheduler_its_whole_lease() -> None:

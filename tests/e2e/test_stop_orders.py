@@ -141,18 +141,31 @@ def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str,
     site.lost_nothing()
 
 
-@pytest.mark.parametrize("blow", [signal.SIGTERM, signal.SIGKILL], ids=lambda blow: blow.name)
+def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> None:
+    """It finishes the copy first."""
+    site = Site(build)
+    leader, standby = site.roles()
+    site.hold_the_last_copy(leader, standby)
+    assert leader.replication is not None
+    assert standby.replication is not None
+    leader.replication.terminate()
+    until(lambda: "after the last copy" in leader.log.read_text(), END, leader.tail)
+    standby.replication.send_signal(signal.SIGCONT)
+    assert leader.replication.wait(END) == 0
+    wait_for_end(leader)
+    assert site.lab.settled() is standby
+    site.lost_nothing()
+
+
 @pytest.mark.parametrize("then", ["stays away", "is started again"])
-def test_replication_ends_in_the_middle_of_the_last_copy(
-    build: Build, blow: signal.Signals, then: str
-) -> None:
+def test_replication_is_killed_in_the_middle_of_the_last_copy(build: Build, then: str) -> None:
     """A real daemon that is started beside the stand-in waits for it, and then takes over."""
     site = Site(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
     assert leader.replication is not None
     assert standby.replication is not None
-    leader.replication.send_signal(blow)
+    leader.replication.kill()
     leader.replication.wait(END)
     until(lambda: stand_ins(leader), END, lambda: "no stand-in is started")
     if then == "is started again":

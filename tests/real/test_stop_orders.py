@@ -98,7 +98,7 @@ def test_replication_is_stopped_long_before_had(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("blow", ["stop", "restart", "kill --signal KILL"])
 def test_replication_ends_during_a_handover(cluster: Cluster, blow: str) -> None:
-    """Unless it was stopped, systemd starts the real daemon again while the stand-in runs."""
+    """After a kill, systemd starts the real daemon again while the stand-in runs."""
     with no_job_is_lost(cluster, f"{blow} in a handover") as (leader, stream):
         leader.sh(
             f"hadelect handover --reason trial & {SCHEDULER_ENDS}\n"
