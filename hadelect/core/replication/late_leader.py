@@ -1,15 +1,16 @@
 """After a restart of the whole pool, a new leader waits for the member that led last.
 
 If all head nodes are rebooted at once, the leader's last writes reach nobody. They are on its own
-disk, and its machine may be the last one to come back. A failover never waits here, because the
-standbys have heard the leader since their own start.
+disk, and its machine may be the last one to come back. Its daemon then needs time to make a version
+of them. A failover does not wait here for a dead machine, because the standbys have heard the
+leader since their own start.
 """
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.records import LONG_AGO
-from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
 from hadelect.core.vocabulary import Millis, Name
 
 
@@ -20,12 +21,20 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
     """
     term = state.terms.highest_foreign
     last = state.peer(Name(lines.leader_of(rules, term)))
-    if last is None or last.heard_at > LONG_AGO or term <= state.provenance.term:
+    if last is None or term <= state.provenance.term or not may_bring_more(rules, state, last):
         return None
     # A member that saw that leadership end has had the chance to get its last writes.
     settled = state.leadership.end_seen or state.consent.loss or state.shares_with or state.writes
     over = state.now >= state.began + rules.flush_ms or lag.too_old(rules, state)
     return None if settled or over else last.name
+
+
+def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
+    """Return whether its daemon has not been heard yet, or is still making its last version."""
+    if last.heard_at == LONG_AGO:
+        return True
+    is_busy = last.advert is None or not (last.advert.sure or last.advert.leads)
+    return is_busy and last.up and state.now - last.heard_at < rules.silent_ms
 
 
 def announce_wait(rules: ReplicationRules, state: Draft) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.core.replication.effects import Fetch, Matter
+from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import A, B, C, Pool, said
@@ -88,3 +88,20 @@ def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
     pool.wait(6_000)
     assert (answer := pool.answer(B))
     assert (answer.ok, answer.because, pool.live(B)) == (True, "", [1, 2])
+
+
+def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_writes() -> None:
+    """A's daemon was stopped before its scheduler. After the restart it needs long for them."""
+    pool = alone()
+    pool.daemons[A].write(2, seen=False)
+    pool.stop(A)
+    pool.end()
+    pool.start(A, B, C, work=False)
+    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    assert pool.prepare(B, SECOND) is None
+    pool.wait(10_000)
+    assert pool.answer(B) is None
+    del pool.daemons[A].fails[Snapshot]
+    pool.wait(15_000)
+    assert pool.answer(B)
+    assert pool.live(B) == [1, 2]
