@@ -1,7 +1,7 @@
 """Runs a replication daemon for the last copy, if none answers when the leader leaves.
 
-Without this stand-in, `systemctl restart hadelect-replication hadelect-had` would lose the
-scheduler's last writes: systemd starts the new replication daemon only after HAD has stopped.
+Without this stand-in, a restart of both units could lose the scheduler's last writes: systemd may
+stop the replication daemon first, and starts the new one only after HAD has stopped.
 
 1. The stand-in is an ordinary replication daemon, of HAD's own build and with HAD's options. HAD
    finds it at the usual socket. replication/daemon/turns.py keeps it apart from the real daemon.
