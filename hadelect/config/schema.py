@@ -167,7 +167,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("REPLICATION_INTERVAL", SECONDS, "300", "the whole state is compared this often at the latest, whatever inotify says", 1, DAY, change=LIVE, equal=True),
     Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long; at the latest after five times that, or a second", 0, 60, change=LIVE),
     Variable("REPLICATION_MAX_LAG", SECONDS, "300", "how much older than the newest known the state may be that a winner starts on when the newest cannot be had; more needs `hadelect state accept --accept-loss`", 0, 7 * DAY, change=LIVE, equal=True),
-    Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "how long a planned move waits for the successor to have the last version", 1, DAY, change=LIVE),
+    Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "how long a planned move waits for the successor to have the last version; also how long a member that has just started waits for the last leader", 1, DAY, change=LIVE),
     Variable("REPLICATION_KEEP", COUNT, "10", "versions that are kept, for `hadelect state restore`: the newest, and older ones ever farther apart, up to more than a day old", 0, 1000, change=LIVE),
     Variable("MAX_TRANSFER_LIFETIME", SECONDS, "300", "upper bound for one transfer; the next attempt goes on from what is there", 1, DAY, change=LIVE),
     Variable("REPLICATION_RATE_LIMIT", SIZE, "0", "bytes per second that this daemon sends, and receives, at the most; 0: no limit", change=LIVE),

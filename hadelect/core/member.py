@@ -352,6 +352,7 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         case Goodbye():
             state.update_peer(replace(state.peer(sender), gone=True))
             candidate.count_without(rules, state)
+            resign.resign_if_deserted(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
             if view.standing and view.life != life:
@@ -616,6 +617,7 @@ def could_lead(rules: Rules, state: State) -> bool:
 def tick_leader(rules: Rules, state: Draft) -> None:
     if state.record.hold_expired:
         hold.end_expired(state)
+    resign.resign_if_deserted(rules, state)
     controllee.restart(rules, state)
     commands.tick(state)
     replica_gate.tick(rules, state)

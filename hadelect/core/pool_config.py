@@ -158,7 +158,8 @@ def seat_for(name: Name, taken: list[int]) -> int:
     """
     half = TERM_STRIDE // 2
     first = half + sum(name.encode()) % half
-    return next(seat for seat in (*range(first, TERM_STRIDE), *range(first)) if seat not in taken)
+    seats: list[int] = [*range(first, TERM_STRIDE), *range(first)]
+    return next(seat for seat in seats if seat not in taken)
 
 
 def id_of(config: PoolConfig | None) -> ConfigId:

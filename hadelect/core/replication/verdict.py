@@ -4,7 +4,7 @@ HAD hears the verdict in every report. A problem makes its member unfit to stand
 that is ready gets the permit to start without any further work (prepare.py).
 """
 
-from hadelect.core.replication import lag, lines, provenance, terms, work
+from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
 from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
 from hadelect.core.versions import newer
 
@@ -58,6 +58,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
         lacks = newer(state.known, line.version if line else None)
         return False, stale(state, lacks=lacks) + way_out(state)
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
+    heard = heard and late_leader.awaited(rules, state) is None
     return heard and not state.live.dirty and not terms.others_led_since(state), ""
 
 

@@ -8,6 +8,7 @@ import asyncio
 import secrets
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -309,6 +310,7 @@ class Daemon:
         self._http: HttpServer | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._watching: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
@@ -318,7 +320,9 @@ class Daemon:
             self.store.compare_early()
             loop.call_soon_threadsafe(answer)
 
-        self.view.before_stop(lambda: self._worker.begin(compare))
+        begin = partial(self._worker.begin, compare)
+        # A write after the comparison must be noticed, so the watches come first.
+        self._watching.add_done_callback(lambda _: self.view.before_stop(begin))
 
     def _obstacle(self, replaces: bool) -> str:
         return self.setup.obstacle(replaces) or self.view.obstacle(replaces)
@@ -414,6 +418,7 @@ class Daemon:
         await self._socket_server.start()
         await self.state_view.refreshed()
         await self.trigger.start()
+        self._watching.set_result(None)
         world = World(
             self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
         )

@@ -1,0 +1,57 @@
+"""After a restart of the whole pool, a new leader waits for the member that led last.
+
+If all head nodes are rebooted at once, the leader's last writes reach nobody. They are on its own
+disk, and its machine may be the last one to come back. Its daemon then needs time to make a version
+of them. A failover does not wait here for a dead machine, because the standbys have heard the
+leader since their own start.
+"""
+
+from hadelect.core.frozen import replace
+from hadelect.core.replication import lag, lines
+from hadelect.core.replication.effects import Matter
+from hadelect.core.replication.records import LONG_AGO
+from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
+from hadelect.core.vocabulary import Millis, Name
+
+
+def awaited(rules: ReplicationRules, state: State) -> Name | None:
+    """Return the last leader if a start should still wait for its replication daemon.
+
+    The wait ends REPLICATION_FLUSH_TIMEOUT after our own start, or with an operator's consent.
+    """
+    term = state.terms.last_start
+    last = state.peer(Name(lines.leader_of(rules, term)))
+    if last is None or term <= state.provenance.term or not may_bring_more(rules, state, last):
+        return None
+    if lag.has_final_version(state):
+        return None
+    # A member that saw that leadership end has had the chance to get its last writes.
+    settled = state.leadership.end_seen or state.consent.loss or state.shares_with or state.writes
+    over = state.now >= state.began + rules.flush_ms or lag.too_old(rules, state)
+    return None if settled or over else last.name
+
+
+def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
+    """Return whether its daemon has not been heard yet, or is still making its last version."""
+    if last.heard_at == LONG_AGO:
+        return True
+    is_busy = last.advert is None or not (last.advert.sure or last.advert.leads)
+    return is_busy and last.up and state.now - last.heard_at < rules.silent_ms
+
+
+def announce_wait(rules: ReplicationRules, state: Draft) -> None:
+    """Log why the Prepare that has just come is not answered at once."""
+    if name := awaited(rules, state):
+        left = (state.began + rules.flush_ms - state.now) / 1000
+        words = f"waits up to {left:.0f} s for {name}, which led last and may have later writes"
+        state.tell(Matter.OPERATOR, words, state.version)
+
+
+def delays_prepare(rules: ReplicationRules, state: Draft) -> bool:
+    """Return whether HAD's Prepare must wait. Once that member is back, it gets time to answer."""
+    preparing = state.had.preparing
+    if preparing is None or awaited(rules, state) is None:
+        return False
+    until = Millis(min(state.now + rules.young_ms, state.began + rules.flush_ms))
+    state.had = replace(state.had, preparing=replace(preparing, until=max(preparing.until, until)))
+    return True
