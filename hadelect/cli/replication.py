@@ -1,11 +1,12 @@
 """`hadelect state`: the replicated state of this machine's member, and decisions about it.
 
 Everything goes through the replication daemon's Unix socket, where owner and group decide who
-may use it.
+may use it. A restore goes to the leader's HAD instead, if there is one.
 """
 
 import asyncio
 import json
+import signal
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -23,8 +24,8 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import GOES_ON, if_interrupted, operator, order
-from hadelect.cli.client import call, channel_here, warn_of_hold
+from hadelect.cli.admin import GOES_ON, if_interrupted, operator, order, send
+from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
     ListByDefault,
@@ -32,16 +33,20 @@ from hadelect.cli.options import (
     format_option,
     reason_option,
 )
-from hadelect.cli.output import Exit, Failure, age
+from hadelect.cli.output import Exit, Failure, age, print_line
 from hadelect.cli.status import Text, console, table_of
-from hadelect.cli.targets import check_socket, pool_of
+from hadelect.cli.targets import check_socket, pool_of, pool_to_change
 from hadelect.config.errors import printable
+from hadelect.config.model import PoolView
 from hadelect.core.queries import lag_in_words
 from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.runtime.admin.restore import is_unknown_call
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
+RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
 
 
 @click.group(cls=ListByDefault)
@@ -85,15 +90,91 @@ def show(source: ConfigSource, version: str, form: str) -> None:
 
 
 @state.command()
-@click.argument("version")
+@click.argument("name", default="")
+@click.option("--from", "member", metavar="MEMBER", default="", help="Take this member's copy.")
+@click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
+@click.option("--cancel", is_flag=True, help="Give up a restore that is not finished.")
 @reason_option(required=True)
 @order
-async def restore(source: ConfigSource, version: str, reason: str) -> pb.OrderReply:
-    """Make VERSION the newest state: a kept version, or a saved copy by its name.
+async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
+    source: ConfigSource, name: str, member: str, yes: bool, cancel: bool, reason: str
+) -> CommandReply | pb.OrderReply:
+    """Make NAME the state again: a saved copy, or a kept version. Type it on any member.
 
-    What it replaces is saved. The scheduler must not run.
+    The leader fetches and verifies the copy, stops the scheduler, restores, and starts the
+    scheduler again. In a pause, the scheduler stays stopped until `hadelect resume`. What the copy
+    replaces is saved. If the restore fails, no scheduler starts until you repeat or cancel it.
     """
-    return await _send(source, pb.RestoreRequest(version=version, reason=reason))
+    if bool(name) == cancel:
+        raise click.UsageError("name a saved copy or a version, or say --cancel without a name")
+    pool = pool_to_change(source)
+    member = await entry_of(pool, member)
+    request = RestoreStateRequest(
+        name=name, member=member, may_stop=yes, cancel=cancel, reason=reason
+    )
+    reply = await _ask_leader(pool, request)
+    if reply.needs_consent:
+        _confirm(reply.text)
+        request.may_stop = True
+        return await _ask_leader(pool, request)
+    if reply.HasField("needs_consent") or reply.late or cancel:
+        return reply
+    return await _restore_here(source, request)
+
+
+async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
+    """The reply lacks `needs_consent` if no leader has taken the request. Raises Failure."""
+    if problem := check_socket(pool.control_socket):
+        return CommandReply(text=f"{problem.text}; {problem.remedy}")
+    try:
+        return await send(pool, request, RESTORE_SECONDS)
+    except Failure as failure:
+        if not is_unknown_call(failure.__cause__):
+            raise
+        return CommandReply(text=failure.message)
+
+
+def _confirm(what: str) -> None:
+    """Raises Failure unless the operator agrees."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise Failure(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
+    print_line(f"{what}.", err=True)
+    # asyncio's own handler would put Ctrl-C off until the question is answered.
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        agrees = click.confirm("Go on?", err=True)
+    except click.Abort:
+        agrees = False
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    if not agrees:
+        raise Failure("nothing was done", Exit.REFUSED)
+
+
+async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> pb.OrderReply:
+    """Without a leader, this member's replication daemon restores. It refuses under a scheduler."""
+    pool, name = pool_of(source), request.name
+    if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
+        raise Failure(
+            "no leader has taken this command, and no replication daemon runs here: type it on a"
+            " head node where `hadelect replication` runs",
+            Exit.NO_ANSWER,
+        )
+    wanted = pb.FetchCopyRequest(name=name, member=request.member, prefer_own=True)
+    try:
+        async with daemon_of(source) as daemon:
+            fetched = await call(daemon, wanted, COMMAND_SECONDS)
+    except Failure as failure:
+        if not is_unknown_call(failure.__cause__):
+            raise
+        if request.member:
+            text = "the replication daemon here is too old for --from: restart it"
+            return pb.OrderReply(ok=False, text=text)
+    else:
+        if not fetched.ok:
+            return pb.OrderReply(ok=False, text=fetched.text)
+        name = fetched.name
+    return await _send(source, pb.RestoreRequest(version=name, reason=request.reason))
 
 
 @state.command()

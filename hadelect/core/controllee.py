@@ -7,7 +7,7 @@
 3. If no process tree can be started any more, nothing runs: the leader resigns at once.
 4. If the tree cannot be killed, the leader keeps its role (unfit): nobody may start a second tree.
 5. A restart by an operator ends the tree like any planned stop, keeps the leadership, and does not
-   count as a failure.
+   count as a failure. For a restore of the state, the stop and the start are two orders.
 """
 
 from typing import assert_never
@@ -215,7 +215,9 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     state.leading = leading = replace(leading, has_run=True)
     commands.undo(rules, state, Cause.RESTART)
     mark_stopped(rules, state)
-    if planned:
+    if leading.stays_stopped:
+        state.leading = replace(leading, restarting=False)
+    elif planned:
         state.restart_at = state.now
     elif rules.paused and state.now < leading.deadline:
         wait_for_resume(rules, state)
@@ -266,7 +268,8 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 def restart_after_pause(state: Draft) -> None:
     """An administrator may have worked on the state files meanwhile."""
     assert state.leading is not None
-    state.leading, state.restart_at = replace(state.leading, must_prepare=True), state.now
+    state.leading = replace(state.leading, must_prepare=True, stays_stopped=False)
+    state.restart_at = state.now
 
 
 def pause_before(restart_number: int) -> int:
@@ -353,6 +356,9 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
     """End the scheduler, after HAD_PRE_STOP, and start it again in the same leadership. One that
     waits for its next restart is started now.
     """
+    if asked.stop_only:
+        on_stop(rules, state, asked)
+        return
     if refusal := restart_refusal(rules, state):
         state.answer(asked.id, refusal, ok=False)
         return
@@ -365,7 +371,39 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
         restart_after_pause(state)
     elif state.restart_at is not None:
         state.restart_at = state.now
-    elif CommandKind.PRE_STOP in rules.errands:
+    else:
+        begin_to_end(rules, state)
+
+
+def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
+    """End the scheduler, or call off the start that it waits for. The leadership goes on."""
+    if state.leading is None or not may_stop(state):
+        state.answer(asked.id, restart_refusal(rules, state), ok=False)
+        return
+    name = rules.identity.controllee
+    state.log(Kind.STOP_ORDERED, scheduler=name, because=asked.because)
+    state.answer(asked.id, f"{rules.me} stops {name}", ok=True)
+    runs = state.controllee.state is ControlleeState.RUNNING
+    state.leading = replace(state.leading, stays_stopped=True, restarting=runs)
+    if runs:
+        begin_to_end(rules, state)
+    else:
+        replica_gate.cancel(state)
+        mark_stopped(rules, state)
+        state.restart_at = None
+
+
+def may_stop(state: State) -> bool:
+    """Whether `on_stop` is obeyed now. A start or a stop that is under way must be over first."""
+    if state.leading is None or state.leaving:
+        return False
+    if state.controllee.state is ControlleeState.RUNNING:
+        return not state.leading.restarting
+    return state.controllee.state is ControlleeState.STOPPED or state.gate.run is not None
+
+
+def begin_to_end(rules: Rules, state: Draft) -> None:
+    if CommandKind.PRE_STOP in rules.errands:
         commands.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
     else:
         end_for_restart(state)

@@ -217,6 +217,7 @@ class Restart:
 
     id: int
     because: str
+    stop_only: bool = False  # It stays stopped until the next Restart, or until a hold ends.
 
 
 @frozen_struct

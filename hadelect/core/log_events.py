@@ -98,6 +98,7 @@ class Kind(Enum):
     ENDED = "{scheduler} ended: {because}"
     ENDED_FOR_RESTART = "{scheduler} ended for its restart: {because}"
     RESTART_ORDERED = "restarts {scheduler}: {because}"
+    STOP_ORDERED = "stops {scheduler}: {because}"
     TRIED_AGAIN = "{scheduler} is tried again here: no other member could lead"
     LEFT_STOPPED = "{scheduler} is not started again while paused; `hadelect restart` starts it"
     STOP_FAILED = "stop_failed: {because}; nobody starts before it is dead"

@@ -188,7 +188,8 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     A restart at once does not count: it must not wait for a version of the last writes.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
-    return (ended and (rules.paused or leading.backs_off)) or state.gate.run is not None
+    waits = rules.paused or leading.backs_off or leading.stays_stopped
+    return (ended and waits) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:

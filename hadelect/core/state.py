@@ -176,6 +176,7 @@ class LeaderState:
     backs_off: bool = False  # The scheduler has ended, and its next start was put off.
     given_up: Version | None = None  # The last start was allowed without this newer version.
     restarting: bool = False  # An operator asked for a restart, and none has run since.
+    stays_stopped: bool = False  # An operator has stopped the scheduler, to replace its state.
     closed: bool = False  # The supervisor has ended this leadership for good.
     higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
     rival_since: Millis | None = None  # Since when another leader is heard.

@@ -297,6 +297,22 @@ class RestartRequest(_message.Message):
     wait_seconds: float
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ...) -> None: ...
 
+class RestoreStateRequest(_message.Message):
+    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    MAY_STOP_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    member: str
+    may_stop: bool
+    cancel: bool
+    reason: str
+    operator: str
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+
 class DrillRequest(_message.Message):
     __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator", "failed")
     class Step(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
@@ -380,18 +396,20 @@ class ReloadedVariable(_message.Message):
     def __init__(self, name: _Optional[str] = ..., old: _Optional[str] = ..., new: _Optional[str] = ..., outcome: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class CommandReply(_message.Message):
-    __slots__ = ("ok", "text", "leader", "late", "paused")
+    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     LATE_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     leader: str
     late: bool
     paused: str
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ...) -> None: ...
+    needs_consent: bool
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("member",)

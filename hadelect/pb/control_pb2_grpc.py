@@ -94,6 +94,11 @@ class ControlStub:
                 request_serializer=hadelect_dot_pb_dot_control__pb2.DrillRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
                 _registered_method=True)
+        self.RestoreState = channel.unary_unary(
+                '/hadelect.v1.Control/RestoreState',
+                request_serializer=hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
+                _registered_method=True)
 
 
 class ControlServicer:
@@ -183,6 +188,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RestoreState(self, request, context):
+        """The leader fetches a copy of the state, stops its scheduler, restores, and starts it again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -244,6 +256,11 @@ def add_ControlServicer_to_server(servicer, server):
             'Drill': grpc.unary_unary_rpc_method_handler(
                     servicer.Drill,
                     request_deserializer=hadelect_dot_pb_dot_control__pb2.DrillRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_control__pb2.CommandReply.SerializeToString,
+            ),
+            'RestoreState': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreState,
+                    request_deserializer=hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_control__pb2.CommandReply.SerializeToString,
             ),
     }
@@ -570,6 +587,33 @@ class Control:
             target,
             '/hadelect.v1.Control/Drill',
             hadelect_dot_pb_dot_control__pb2.DrillRequest.SerializeToString,
+            hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreState(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.Control/RestoreState',
+            hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.SerializeToString,
             hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
             options,
             channel_credentials,

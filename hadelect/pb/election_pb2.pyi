@@ -128,7 +128,7 @@ class Envelope(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -140,6 +140,7 @@ class OperateRequest(_message.Message):
     RESTART_FIELD_NUMBER: _ClassVar[int]
     HOLD_FIELD_NUMBER: _ClassVar[int]
     DRILL_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_STATE_FIELD_NUMBER: _ClassVar[int]
     pool: str
     sender: str
     protocol: int
@@ -151,7 +152,8 @@ class OperateRequest(_message.Message):
     restart: _control_pb2.RestartRequest
     hold: _control_pb2.HoldRequest
     drill: _control_pb2.DrillRequest
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ...) -> None: ...
+    restore_state: _control_pb2.RestoreStateRequest
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ..., restore_state: _Optional[_Union[_control_pb2.RestoreStateRequest, _Mapping]] = ...) -> None: ...
 
 class Leadership(_message.Message):
     __slots__ = ("term", "leader")

@@ -378,14 +378,16 @@ class ShownEntry(_message.Message):
     def __init__(self, root: _Optional[str] = ..., path: _Optional[bytes] = ..., kind: _Optional[str] = ..., mode: _Optional[int] = ..., uid: _Optional[int] = ..., gid: _Optional[int] = ..., size: _Optional[int] = ..., target: _Optional[bytes] = ...) -> None: ...
 
 class RestoreRequest(_message.Message):
-    __slots__ = ("version", "reason", "operator")
+    __slots__ = ("version", "reason", "operator", "after_stop")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    AFTER_STOP_FIELD_NUMBER: _ClassVar[int]
     version: str
     reason: str
     operator: str
-    def __init__(self, version: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+    after_stop: bool
+    def __init__(self, version: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., after_stop: _Optional[bool] = ...) -> None: ...
 
 class AdoptRequest(_message.Message):
     __slots__ = ("reason", "operator")
@@ -612,3 +614,67 @@ class BlocksPart(_message.Message):
     packed: bytes
     sizes: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, pieces: _Optional[_Iterable[bytes]] = ..., packed: _Optional[bytes] = ..., sizes: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class FetchCopyRequest(_message.Message):
+    __slots__ = ("name", "member", "dry_run", "prefer_own")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    PREFER_OWN_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    member: str
+    dry_run: bool
+    prefer_own: bool
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., dry_run: _Optional[bool] = ..., prefer_own: _Optional[bool] = ...) -> None: ...
+
+class FetchCopyReply(_message.Message):
+    __slots__ = ("ok", "text", "name")
+    OK_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ok: bool
+    text: str
+    name: str
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class CopyRequest(_message.Message):
+    __slots__ = ("asker", "name")
+    ASKER_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    asker: Asker
+    name: str
+    def __init__(self, asker: _Optional[_Union[Asker, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+
+class CopyDescription(_message.Message):
+    __slots__ = ("digest", "entries", "bytes", "altered", "seal", "taken_at", "because")
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    ALTERED_FIELD_NUMBER: _ClassVar[int]
+    SEAL_FIELD_NUMBER: _ClassVar[int]
+    TAKEN_AT_FIELD_NUMBER: _ClassVar[int]
+    BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    digest: str
+    entries: int
+    bytes: int
+    altered: bool
+    seal: bytes
+    taken_at: int
+    because: str
+    def __init__(self, digest: _Optional[str] = ..., entries: _Optional[int] = ..., bytes: _Optional[int] = ..., altered: _Optional[bool] = ..., seal: _Optional[bytes] = ..., taken_at: _Optional[int] = ..., because: _Optional[str] = ...) -> None: ...
+
+class CopyPart(_message.Message):
+    __slots__ = ("items",)
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[CopyItem]
+    def __init__(self, items: _Optional[_Iterable[_Union[CopyItem, _Mapping]]] = ...) -> None: ...
+
+class CopyItem(_message.Message):
+    __slots__ = ("entry", "content", "zeros")
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    ZEROS_FIELD_NUMBER: _ClassVar[int]
+    entry: EntryChange
+    content: bytes
+    zeros: int
+    def __init__(self, entry: _Optional[_Union[EntryChange, _Mapping]] = ..., content: _Optional[bytes] = ..., zeros: _Optional[int] = ...) -> None: ...

@@ -155,6 +155,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
                 _registered_method=True)
+        self.FetchCopy = channel.unary_unary(
+                '/hadelect.v1.State/FetchCopy',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
+                _registered_method=True)
 
 
 class StateServicer:
@@ -213,6 +218,13 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FetchCopy(self, request, context):
+        """Before a Restore: look for a copy on all members, bring it here, and verify it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StateServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -255,6 +267,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.Forget,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.ForgetRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
+            ),
+            'FetchCopy': grpc.unary_unary_rpc_method_handler(
+                    servicer.FetchCopy,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -485,6 +502,33 @@ class State:
             metadata,
             _registered_method=True)
 
+    @staticmethod
+    def FetchCopy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.State/FetchCopy',
+            hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
 
 class ReplicationStub:
     """---- between daemons -----------------------------------------------------------------------------
@@ -511,6 +555,16 @@ class ReplicationStub:
                 '/hadelect.v1.Replication/Blocks',
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.BlocksRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.BlocksPart.FromString,
+                _registered_method=True)
+        self.DescribeCopy = channel.unary_unary(
+                '/hadelect.v1.Replication/DescribeCopy',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyDescription.FromString,
+                _registered_method=True)
+        self.ReadCopy = channel.unary_stream(
+                '/hadelect.v1.Replication/ReadCopy',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyPart.FromString,
                 _registered_method=True)
 
 
@@ -542,6 +596,20 @@ class ReplicationServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DescribeCopy(self, request, context):
+        """What a name means there to `hadelect state restore`: a kept version, or a saved copy.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadCopy(self, request, context):
+        """The whole content of that copy. An empty message means that the next one is being prepared.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ReplicationServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -559,6 +627,16 @@ def add_ReplicationServicer_to_server(servicer, server):
                     servicer.Blocks,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.BlocksRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.BlocksPart.SerializeToString,
+            ),
+            'DescribeCopy': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeCopy,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.CopyDescription.SerializeToString,
+            ),
+            'ReadCopy': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadCopy,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.CopyPart.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -644,6 +722,60 @@ class Replication:
             '/hadelect.v1.Replication/Blocks',
             hadelect_dot_pb_dot_replication__pb2.BlocksRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.BlocksPart.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeCopy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.Replication/DescribeCopy',
+            hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.CopyDescription.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadCopy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/hadelect.v1.Replication/ReadCopy',
+            hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.CopyPart.FromString,
             options,
             channel_credentials,
             insecure,

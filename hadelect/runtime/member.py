@@ -38,6 +38,7 @@ from hadelect.runtime import driver
 from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
 from hadelect.runtime.admin.drill import Drill, DrillDeps
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView, served
+from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import (
     Facts,
     explain_dict,
@@ -155,6 +156,9 @@ class Member:
         self._facts = Facts(rules, __version__, config.digest, file_of(config))
         self.watchers = Watchers(rules, self.status)
         self._drill = self._new_drill()
+        self._restorer = Restorer(
+            self.driver, config, self._readiness.teller(), self._command_timeout
+        )
         deps = CommandDeps(
             self.driver,
             wire,
@@ -164,6 +168,7 @@ class Member:
             self._command_timeout,
             self._reloads.reload,
             self._drill.step,
+            self._restorer,
         )
         self._commands = commands = Commands(deps)
         store = prepared.store
@@ -252,7 +257,7 @@ class Member:
         socket = self._server.keep_socket(self.config.control_socket, self.log.warning)
         hold = self._commands.end_hold_in_time()
         lasting_parts = (self.peers.run(), self.book.keep(), self._log_status(), socket, hold)
-        for part in (*lasting_parts, *others):
+        for part in (*lasting_parts, self._restorer.watch(), *others):
             self._task(part)
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._task(self._ad.keep())

@@ -45,6 +45,11 @@ def open_lock(path: str) -> int:
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
 
 
+def restoring_path(lock: str) -> str:
+    """No scheduler starts while this file exists (runtime/admin/unfinished_restore.py)."""
+    return os.path.join(os.path.dirname(lock), "state.restoring")
+
+
 def close(fd: int) -> None:
     if fd != NONE:
         os.close(fd)
@@ -78,6 +83,9 @@ class LockWaiter:
             fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except OSError as error:
             self._not_locked(error.errno or 0)
+            return
+        if os.path.lexists(restoring_path(self._path)):
+            self._on_failed("a restore of the state is not finished: see `hadelect status`")
             return
         gone = precheck(precheck_path(self._path))
         self._on_failed(gone, lacks_state=True) if gone else self._on_locked()

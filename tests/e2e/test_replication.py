@@ -58,7 +58,7 @@ def goes_back(pool: Replicas, *members: Host) -> None:
     wanted = ("state", "restore", version, "--reason", "jobs were deleted by mistake")
     refused = leader.cli(*wanted)
     assert refused.returncode == 1
-    assert "stop the HADs of all members" in refused.stderr
+    assert "add --yes" in refused.stderr
     before = pool.lab.ran()
     standby = next(host for host in members if host is not leader)
     for host in (standby, leader):
@@ -258,8 +258,8 @@ def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -
 def test_state_that_is_deleted_under_its_scheduler_comes_back(
     replicated: Replicated, mode: str
 ) -> None:
-    """By the way that every member names. Consent to start on nothing is refused there: it would
-    make nothing the newest state everywhere.
+    """Every member names a way; a restart is enough, too. Consent to start on nothing is refused
+    there: it would make nothing the newest state everywhere.
     """
     pool = replicated(mode)
     pool.start_all()
@@ -268,7 +268,7 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     before, known = pool.lab.ran(), pool.grown()
     pool.everywhere(known)
     pool.lose_live(leader)
-    way = "`hadelect restart`"
+    way = "`hadelect state restore "
 
     def named() -> bool:
         return all(way in str((host.status() or {}).get("warnings")) for host in pool.lab.hosts)

@@ -148,7 +148,7 @@ def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) 
         pool.kill(host)
         disk.mount()
         pool.start(host)
-        until(lambda: "hadelect restart" in pool.problem(host), STARTS, host.tail)
+        until(lambda: "hadelect state restore" in pool.problem(host), STARTS, host.tail)
         pool.have_scripts(20, *pool.lab.peers(host))
         if writes:
             write_scripts(pool.state(host), 11)

@@ -12,7 +12,7 @@ from hadelect.replication.network import wire as replication_wire
 from hadelect.replication.store import json_files, provenance_file, saved_copies
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
-from hadelect.runtime.admin import proofs
+from hadelect.runtime.admin import proofs, unfinished_restore
 from hadelect.runtime.net import wire
 from hadelect.runtime.telemetry import history
 from hadelect.setup import parcel
@@ -30,6 +30,7 @@ FORMATS = [
     ("`replication.note`", json_files.FORMAT, "replication.note"),
     ("`replication.shared`", json_files.FORMAT, "replication.shared"),
     ("`state.expected`", state_lock.FORMAT, "state.expected"),
+    ("`state.restoring`", unfinished_restore.FORMAT, "state.restoring"),
     ("`replication/aside/*/why.json`", saved_copies.FORMAT, "why.json"),
     ("`replication/provenance.json`", provenance_file.FORMAT, "provenance.json"),
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),

@@ -111,8 +111,8 @@ RELOADS = (
     Mutant(
         "a restart waits for no HAD_PRE_STOP",
         "core/controllee.py",
-        "    elif CommandKind.PRE_STOP in rules.errands:\n",
-        "    elif CommandKind.PRE_STOP not in rules.errands:\n",
+        "    if CommandKind.PRE_STOP in rules.errands:\n",
+        "    if CommandKind.PRE_STOP not in rules.errands:\n",
         "what it was to save before the stop is lost",
         story("story_restart"),
     ),

@@ -237,35 +237,6 @@ def test_the_probe_finds_a_hung_slurmctld(cluster: Cluster) -> None:
     all_ok(leader)
 
 
-@pytest.mark.parametrize(
-    "accident", [f"rm -rf {STATE}/*", f"truncate -s 0 {STATE}/hash.*/job.*/script"]
-)
-def test_an_accident_under_slurmctld_is_undone(cluster: Cluster, accident: str) -> None:
-    """By the commands that `status` names on the standby."""
-    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    before = cluster.queue()
-    leader.sh("hadelect restart")  # It saves all jobs.
-    cluster.answers()
-    leader.sh(accident)
-    cluster.login.tried("sbatch --hold --wrap true")
-    standby.wait_for(f"hadelect status | grep '{standby}.*state restore'")
-    warning = standby.sh(f"hadelect status | grep '{standby}.*state restore'")
-    restore = re.findall("`(hadelect state restore [^`]*)`", warning)[0]
-    for head in (standby, leader):
-        head.sh("systemctl stop hadelect-had")
-    standby.sh(restore)
-    on_all(cluster.heads, "systemctl start hadelect-had")
-    cluster.answers()
-    assert before.items() <= cluster.queue().items()
-    cluster.runs(next(iter(before)))
-    for head in cluster.heads:
-        for command in re.findall(
-            "`(hadelect state forget [^`]*)`", head.sh("hadelect status", None)
-        ):
-            head.tried(command)
-    all_ok(leader)
-
-
 @pytest.mark.timeout(2400, method="signal")  # It waits for HTCondor's stories.
 def test_a_handover_with_a_long_queue(cluster: Cluster, quiet) -> None:
     """It loses no job. The times are printed for docs/reference/tested.md; the goal is 0.5 s."""

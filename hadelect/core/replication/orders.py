@@ -8,6 +8,8 @@ from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
 
 STOP = "stop the HADs of all members (leave the replication daemons), then repeat this command"
+# The leader's HAD stops the scheduler for a restore. This daemon was asked without it.
+ASK_HAD = "type this on a member whose HAD runs, and follows a leader of this release"
 
 
 def on_accept(state: Draft, asked: Accept) -> None:
@@ -35,19 +37,20 @@ def on_accept(state: Draft, asked: Accept) -> None:
 
 
 def on_ask_restore(state: Draft, asked: AskRestore) -> None:
-    if why_not := restore_refusal(state):
+    if why_not := restore_refusal(state, STOP if asked.source is None else ASK_HAD):
         state.do(Answer(asked.id, ok=False, text=why_not))
     else:
         state.restoring = asked
 
 
-def restore_refusal(state: State) -> str:
+def restore_refusal(state: State, remedy: str) -> str:
     """Why we may not take the next version; empty if we may."""
     if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.role is Role.WRITING:
-        return f"the scheduler runs on these files: {STOP}"
-    return f"another member leads: {STOP}" if state.leadership.exists and not state.leads else ""
+        return f"the scheduler runs on these files: {remedy}"
+    follows = state.leadership.exists and not state.leads
+    return f"another member leads: {remedy}" if follows else ""
 
 
 def drop_waiting_restore(state: Draft) -> None:

@@ -206,7 +206,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
 def how_to_go_on(state: State) -> str:
     """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
     if state.live.missing and state.role is Role.WRITING:
-        return f"; `hadelect restart` brings {state.version} back"
+        return f"; `hadelect state restore {state.version} --reason WHY` brings it back"
     if state.live.missing:
         return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
     if state.torn and must_repair(state):

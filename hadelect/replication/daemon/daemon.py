@@ -32,6 +32,7 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
+from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import (
     CatchUpTask,
     Core,
@@ -51,6 +52,7 @@ from hadelect.replication.daemon.state_service import (
 )
 from hadelect.replication.files.disk import Worker
 from hadelect.replication.metrics import Metrics
+from hadelect.replication.network.copy_exchange import CopyExchange
 from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
 from hadelect.replication.network.transfer import Downloads, RateLimit, TransferDeps, Uploads
 from hadelect.replication.network.wire import Members
@@ -107,6 +109,7 @@ def build_server(
         "Blocks": grpc.unary_stream_rpc_method_handler(
             uploads.blocks, request_deserializer=pb.BlocksRequest.FromString
         ),
+        **state_service.finder.exchange.handlers(),
     }
     server.add_registered_method_handlers("hadelect.v1.Replication", calls)
     follow: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
@@ -282,6 +285,8 @@ class Daemon:
         self.peers = Peers(ours, self.book, self, self.setup)
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
+        exchange = CopyExchange(ours, self.peers, deps, self.book.host, self.spec.roots)
+        self._finder = CopyFinder(exchange, deps, lambda: self.driver.rules)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
             self.config.pool, rules.me, self.driver.submit, self._counts, self.unsent
@@ -361,6 +366,8 @@ class Daemon:
             replica=lambda: self.driver.replica,
             peers=self._peers,
             alarm=self._alarm,
+            finder=self._finder,
+            state_dir=self.config.state_dir,
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)

@@ -1,9 +1,9 @@
 """The State service behind `hadelect state`, on the Unix socket only."""
 
 import asyncio
+import contextlib
 import re
 from collections.abc import AsyncIterator, Callable, Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
+from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import StoreError, Worker, store_errors
@@ -24,6 +25,8 @@ from hadelect.replication.network.transfer import Downloads, next_batch
 from hadelect.replication.network.wire import weight
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import KeptVersion, Store
+from hadelect.runtime.admin import unfinished_restore
+from hadelect.runtime.admin.unfinished_restore import restore_command
 from hadelect.runtime.net.wire import put_replica, put_version
 
 # --- A cached view for operators, refreshed on every change ---
@@ -53,6 +56,8 @@ class StateSources:
     peers: Callable[[], Sequence[PeerView]]
     # Takes all warnings about the store, when they change.
     alarm: Callable[[tuple[str, ...]], None]
+    finder: CopyFinder
+    state_dir: Path
 
 
 class StateView:
@@ -109,7 +114,8 @@ class StateView:
 
     def _raise_alarms(self) -> None:
         sources = self._sources
-        alarms = [saved_copy_warning(copy) for copy in self.asides if copy.alarms]
+        owner = sources.me if sources.peers() else ""
+        alarms = [saved_copy_warning(copy, owner) for copy in self.asides if copy.alarms]
         if sources.store.provenance_file.is_away_from_home:
             alarms.insert(0, directory_warning(sources.roots))
         if tuple(alarms) != self._alarms:
@@ -163,11 +169,13 @@ class StateView:
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
-def saved_copy_warning(copy: SavedCopy) -> str:
+def saved_copy_warning(copy: SavedCopy, owner: str) -> str:
+    """A version is the same on every member. For other files, the command names their owner."""
+    restore = restore_command(copy.name, "" if copy.digest else owner)
     return (
-        f"saved copy {copy.name} may hold what the state has lost ({copy.because}). To bring it"
-        f" back, stop all HADs and run `hadelect state restore {copy.name} --reason WHY` on this"
-        f" member; `hadelect state forget {copy.name}` there deletes it and ends this warning"
+        f"saved copy {copy.name} may hold what the state has lost ({copy.because}). Look at it"
+        f" first. `{restore}` makes it the state again; `hadelect state forget {copy.name}` on"
+        " this member deletes it and ends this warning"
     )
 
 
@@ -213,17 +221,13 @@ def put_peer(view: PeerView) -> pb.PeerState:
     )
 
 
-def utc_text(seconds: float) -> str:
-    """UTC, for people."""
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
 # --- Queries and commands ---
 #
 # Anyone who may write to the socket may give commands. Each is logged with author and reason.
 
 FOLLOW_SECONDS = 1.0  # Between two replies to a follower, at the longest …
 REST_SECONDS = 0.2  # … and at the shortest.
+TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01  # Waiting for HAD's news that the scheduler has ended.
 PAGE_BYTES = 256 * 1024
 VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
 
@@ -237,7 +241,10 @@ class StateService(StateServicer):
         self._store = sources.store
         self._worker = sources.worker
         self._roots = sources.roots
+        self._local = sources.local
+        self._state_dir = sources.state_dir
         self._log = log
+        self.finder = sources.finder
 
     # --- Queries ---
 
@@ -280,15 +287,32 @@ class StateService(StateServicer):
 
     # --- Commands ---
 
+    async def FetchCopy(  # noqa: N802
+        self, request: pb.FetchCopyRequest, context: Any
+    ) -> pb.FetchCopyReply:
+        await _require_socket(context)
+        reply = await self.finder.fetch(request)
+        self._view.refresh()
+        return reply
+
     async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
         if not request.reason.strip():
             return pb.OrderReply(ok=False, text="say --reason why")
+        if request.after_stop:
+            await self._hear_of_stop()
         try:
             source = await self._worker.do(lambda: self._store.source_named(request.version))
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         return await self._restore(source, reason(request.reason, request.operator))
+
+    async def _hear_of_stop(self) -> None:
+        """HAD's news comes over another connection than its request, and may arrive later."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(TOLD_SECONDS):
+                while self._local.controllee_may_run and not self._local.update.stopped:  # noqa: ASYNC110 - LocalHad has no event for it.
+                    await asyncio.sleep(TOLD_POLL_SECONDS)
 
     async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
@@ -298,6 +322,10 @@ class StateService(StateServicer):
 
     async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
         answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
+        if answer.ok:
+            with contextlib.suppress(OSError):  # Then `status` goes on saying it.
+                await self._worker.do(lambda: unfinished_restore.remove(self._state_dir))
+            await self.finder.release()
         await self._view.refreshed()
         return pb.OrderReply(ok=answer.ok, text=answer.text)
 

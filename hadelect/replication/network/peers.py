@@ -70,6 +70,10 @@ class Seal:
         """Seal a request of `sender` to the daemon with that `life`."""
         return self._of(b"asker", sender.encode(), life)
 
+    def of_copy(self, name: str, facts: str) -> bytes:
+        """Seal what a member says about its copy of that name, and by its digest the content."""
+        return self._of(b"copy", name.encode(), facts.encode())
+
     def _of(self, *parts: bytes) -> bytes:
         hasher = blake3(key=self._key)
         for part in (self._pool, *parts):

@@ -687,6 +687,11 @@ class Store:
         """Oldest first."""
         return self._copies.all()
 
+    @property
+    def copies(self) -> SavedCopies:
+        """For named_copy.py, which reads saved copies in another thread."""
+        return self._copies
+
     def saved_copy(self, name: str) -> SavedCopy:
         """By its name or path. Raises StoreError if there is none."""
         with store_errors(name):

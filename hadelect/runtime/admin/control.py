@@ -44,12 +44,14 @@ from hadelect.pb.control_pb2 import (
     ReloadReply,
     ReloadRequest,
     RestartRequest,
+    RestoreStateRequest,
     RetryRequest,
     StatusReply,
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.pb.election_pb2 import OperateRequest
+from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net import transport
@@ -206,6 +208,7 @@ class CommandDeps:
     patience: Callable[[], float]  # Seconds for a handover when the operator names none.
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
+    restorer: Restorer
 
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
@@ -300,6 +303,11 @@ class Commands:
         wait = min(request.seconds, MAX_WAIT) + REPORT_SECONDS
         return await self._forward_to(request.member, OperateRequest(drill=request), wait)
 
+    async def restore_state(self, request: RestoreStateRequest) -> CommandReply:
+        if self._leader == self.me:
+            return await self._restore_state(request)
+        return await self._forward_to_leader(OperateRequest(restore_state=request), MAX_WAIT)
+
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
             return f"{self.me} is no member of this pool: type this on a member"
@@ -334,6 +342,8 @@ class Commands:
                 return await self._hold(request.hold)
             case "drill":
                 return await self._deps.drill(request.drill)
+            case "restore_state":
+                return await self._restore_state(request.restore_state)
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
@@ -354,6 +364,8 @@ class Commands:
     # --- carried out here ----------------------------------------------------------------------
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
+        if refusal := self._deps.restorer.unfinished:
+            return self._reply(False, refusal)
         because = _because(request.reason, request.operator, "handover")
         wait = self._wait(request)
 
@@ -387,6 +399,8 @@ class Commands:
         return state.term > before and leads_or_follows(state, state.now)
 
     async def _drain(self, request: DrainRequest) -> CommandReply:
+        if not request.undrain and (refusal := self._deps.restorer.unfinished):
+            return self._reply(False, refusal)
         because = _because(request.reason, request.operator, "no reason given")
 
         def event(number: int) -> Drain:
@@ -416,6 +430,8 @@ class Commands:
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
         """Reply when the scheduler runs again, or when this member gives up its place."""
+        if refusal := self._deps.restorer.unfinished:
+            return self._reply(False, refusal)
         because = _because(request.reason, request.operator, "no reason given")
         operator, wait = request.operator[:LONGEST_NAME], self._wait(request)
         try:
@@ -431,6 +447,13 @@ class Commands:
             why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
             return self._reply(False, f"{name} does not run on {self.me} again: {why}", late=True)
         return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
+
+    async def _restore_state(self, request: RestoreStateRequest) -> CommandReply:
+        because = _because(request.reason, request.operator, "no reason given")
+        done = await self._deps.restorer.obey(request, because, self._hold_now)
+        reply = self._reply(done.ok, done.text, late=done.late)
+        reply.needs_consent = done.needs_consent
+        return reply
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
         because = _because(request.reason, request.operator, "no reason given")
@@ -466,6 +489,11 @@ class Commands:
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
+        if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
+            return self._reply(False, refusal)
+        return await self._hold_now(request)
+
+    async def _hold_now(self, request: HoldRequest) -> CommandReply:
         because = _because(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
         wanted = None
@@ -736,6 +764,12 @@ class ControlService(ControlServicer):
     async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
         await self._require_socket(context)
         return await self._commands.drill(request)
+
+    async def RestoreState(  # noqa: N802
+        self, request: RestoreStateRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.restore_state(request)
 
     async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
         await self._require_socket(context)

@@ -181,7 +181,7 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
     """Advice for a leader whose scheduler does not run; empty if there is none."""
     if leader.controllee.state != "stopped":
         return ""
-    if view.paused.untouched:
+    if view.paused.untouched and not leader.unready_because:  # That reason has its own advice.
         return " (`hadelect restart` starts it)"
     if leader.controllee.restarts and list(filter(_could_lead, view.members)) == [leader]:
         return (

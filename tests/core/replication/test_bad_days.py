@@ -74,7 +74,7 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     daemon = pool.daemons[A]
     daemon.lose_live()
     pool.wait(10_000)
-    way = "`hadelect restart` brings 64.2 back"
+    way = "`hadelect state restore 64.2 --reason WHY` brings it back"
     assert daemon.replica.problem == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
     assert daemon.answers[-1].text.endswith(f"a scheduler runs here; {way}")

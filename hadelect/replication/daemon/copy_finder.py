@@ -1,0 +1,160 @@
+"""Finds the copy that an operator wants to restore on any member, brings it here, and verifies it.
+
+Names are not unique in a pool: `7.42-files` holds other files on each member. So all members in
+reach are asked, and the operator must choose if their copies differ.
+"""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+from hadelect.config.errors import printable
+from hadelect.core.replication.state import ReplicationRules
+from hadelect.core.versions import Version
+from hadelect.core.vocabulary import Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files.disk import GoneError, StoreError
+from hadelect.replication.network.copy_exchange import CopyExchange, Description
+from hadelect.replication.network.transfer import PeerError, TransferDeps
+from hadelect.replication.store.named_copy import Delivery
+from hadelect.runtime.admin.unfinished_restore import restore_command
+
+ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")  # They are left out of the name of a fetched copy.
+
+
+class NoCopy(Exception):
+    """The message says why no copy can be restored, and what to do."""
+
+
+def utc_text(seconds: float) -> str:
+    """UTC, for people."""
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+class CopyFinder:
+    def __init__(
+        self, exchange: CopyExchange, deps: TransferDeps, rules: Callable[[], ReplicationRules]
+    ) -> None:
+        self.exchange = exchange
+        self._deps = deps
+        self._rules = rules
+        self._one_at_a_time = asyncio.Lock()
+        self._pins: list[int] = []  # The version that is about to be restored, if it is one.
+        self._fetched = ""  # The saved copy that was made for the next restore, if any.
+
+    async def fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
+        try:
+            async with self._one_at_a_time:
+                copies = await self._find(request)
+                name = "" if request.dry_run else await self._bring(request.name, copies)
+        except (NoCopy, StoreError) as error:
+            return pb.FetchCopyReply(ok=False, text=str(error))
+        text = f"{printable(request.name)} of {utc_text(copies[0].taken_at)}"
+        return pb.FetchCopyReply(ok=True, text=text, name=name)
+
+    async def release(self) -> None:
+        """Give up what was kept for a restore. The member that sent a copy still has it."""
+        store, fetched, self._fetched = self._deps.store, self._fetched, ""
+
+        def unpin() -> None:
+            while self._pins:
+                store.read_only.unpin(self._pins.pop())
+
+        await self._deps.upload_worker.do(unpin)
+        if fetched:
+            await self._forget(fetched)
+
+    async def _forget(self, name: str) -> None:
+        with contextlib.suppress(StoreError):  # There is none.
+            await self._deps.worker.do(lambda: self._deps.store.forget(name))
+
+    # --- Which copy ---
+
+    async def _find(self, request: pb.FetchCopyRequest) -> list[Description]:
+        """Return the members' copies, which are all the same; ours is first. Raises NoCopy."""
+        rules, name = self._rules(), request.name
+        if request.member and request.member not in rules.members:
+            listed = ", ".join(rules.members)
+            raise NoCopy(f"{printable(request.member[:255])} has no copies; name one of {listed}")
+        asked = [Name(request.member)] if request.member else [rules.me, *rules.peers]
+        is_chosen = bool(request.member)
+        if request.prefer_own and not is_chosen and await self._has(name):
+            asked, is_chosen = [rules.me], True
+        answers = await asyncio.gather(*(self._ask(member, name) for member in asked))
+        copies = [answer for answer in answers if isinstance(answer, Description)]
+        if not copies:
+            raise NoCopy("; ".join(answer for answer in answers if isinstance(answer, str)))
+        if len({copy.content.digest for copy in copies}) > 1:
+            why = f"members have different copies named {printable(name)}; choose one"
+            raise NoCopy(f"{why}: {_choices(name, copies)}")
+        if any(copy.altered for copy in copies) and not is_chosen:
+            why = f"{printable(name)} is damaged or was edited; you may restore it all the same"
+            raise NoCopy(f"{why}: {_choices(name, copies)}")
+        return copies
+
+    async def _has(self, name: str) -> bool:
+        try:
+            await self.exchange.source_named(name)
+        except GoneError:
+            return False
+        return True
+
+    async def _ask(self, member: Name, name: str) -> Description | str:
+        """Return that member's copy, or a sentence that says why there is none."""
+        try:
+            if member == self._rules().me:
+                return await self.exchange.describe_own(await self.exchange.source_named(name))
+            copy = await self.exchange.describe(member, name)
+        except StoreError as error:
+            return f"on {member}, {error}"
+        except PeerError as error:
+            return f"{member} could not be asked ({error})"
+        return copy or f"{member} has no copy of that name"
+
+    # --- Bringing it here ---
+
+    async def _bring(self, name: str, copies: list[Description]) -> str:
+        """Return the name under which the verified copy is here. Raises NoCopy."""
+        if name != self._fetched:
+            await self.release()
+        failures = []
+        for copy in copies:
+            try:
+                if copy.member == self._rules().me:
+                    return await self._verify_own(name)
+                return await self._download(name, copy)
+            except (PeerError, StoreError) as error:
+                failures.append(f"{printable(name)} cannot be had from {copy.member}: {error}")
+        raise NoCopy("; ".join(failures))
+
+    async def _verify_own(self, name: str) -> str:
+        """A saved copy was read when it was described. A version is read now, and kept."""
+        source, read_only = await self.exchange.source_named(name), self._deps.store.read_only
+        if isinstance(source, Version):
+            await self._deps.upload_worker.do(lambda: self._pins.append(read_only.pin(source)))
+            await self.exchange.read_through(source)
+        return name
+
+    async def _download(self, name: str, copy: Description) -> str:
+        plain = ODD_CHARACTERS.sub("-", name.rstrip("/").rpartition("/")[2])[:100]
+        here = f"fetched-{plain}"
+        await self._forget(here)  # It may be left from an earlier run.
+        wanted = Delivery(here, f"it was fetched from {copy.member} for a restore", copy.content)
+        await self.exchange.download(copy.member, name, wanted)
+        self._fetched = here
+        return here
+
+
+def _choices(name: str, copies: list[Description]) -> str:
+    return "; ".join(f"`{restore_command(name, copy.member)}` ({_facts(copy)})" for copy in copies)
+
+
+def _facts(copy: Description) -> str:
+    content = copy.content
+    altered = ", changed since it was saved" if copy.altered else ""
+    return (
+        f"{utc_text(copy.taken_at)}, {content.entries} entries, {content.size} bytes{altered}:"
+        f" {copy.because[:200]}"
+    )

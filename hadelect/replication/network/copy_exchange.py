@@ -1,0 +1,303 @@
+"""Daemons tell each other what a name of `hadelect state restore` means, and send that copy.
+
+1. Only peers are answered, as in transfer.py, and each with few calls at a time.
+2. A description is sealed. The content that follows must match its digest, or it is thrown away.
+3. Copies are read in short pieces, so that transfers of versions go on meanwhile.
+"""
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from pathlib import Path
+from secrets import compare_digest
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.versions import Version
+from hadelect.core.vocabulary import Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files import disk
+from hadelect.replication.files.disk import GoneError, StoreError
+from hadelect.replication.files.manifest import EntryChange, Refused
+from hadelect.replication.network import wire
+from hadelect.replication.network.peers import MAX_MESSAGE, HandshakeRefused, LocalMember, Peers
+from hadelect.replication.network.transfer import (
+    IDLE_SECONDS,
+    OPEN_COST,
+    UPLOADS,
+    PartsAhead,
+    PeerError,
+    TransferDeps,
+    next_batch,
+)
+from hadelect.replication.store import named_copy
+from hadelect.replication.store.named_copy import PIECE, Content, Delivery, Item, Tally
+from hadelect.replication.store.saved_copies import SavedCopy
+from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
+from hadelect.runtime.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded, words
+from hadelect.runtime.threads import in_a_daemon_thread
+
+SERVICE = "/hadelect.v1.Replication"
+LATEST_TIME = 1 << 36  # Seconds since 1970, in the year 4147.
+
+
+@frozen_struct
+class Description:
+    """One member's copy of some name."""
+
+    member: Name
+    content: Content
+    taken_at: float
+    because: str
+    altered: bool = False  # It is a saved version, and no longer has that version's digest.
+
+
+class CopyExchange:
+    def __init__(
+        self,
+        ours: LocalMember,
+        peers: Peers,
+        deps: TransferDeps,
+        host: Callable[[Name], str],
+        roots: Sequence[Path],
+    ) -> None:
+        self._local = ours
+        self._peers = peers
+        self._deps = deps
+        self._host = host
+        self._roots = roots
+        self._running: Counter[Name] = Counter()
+
+    # --- This member's own copies ---
+
+    async def source_named(self, name: str) -> Version | SavedCopy:
+        """Raises GoneError if there is none, and StoreError."""
+        store = self._deps.store
+
+        def look() -> Version | SavedCopy:
+            source = store.source_named(name)
+            return store.saved_copy(source) if isinstance(source, str) else source
+
+        return await self._deps.worker.do(look)
+
+    async def describe_own(self, source: Version | SavedCopy) -> Description:
+        """A saved copy is read whole for this. Raises StoreError."""
+        me = self._local.me
+        if isinstance(source, SavedCopy):
+            content = await self.read_through(source)
+            altered = source.digest not in {"", content.digest}
+            return Description(me, content, source.taken_at, source.because, altered)
+        for kept in await self._deps.worker.do(self._deps.store.versions):
+            if kept.line.version == source:
+                content = Content(source.digest, kept.entries, kept.size)
+                return Description(me, content, kept.taken_at, "a kept version")
+        raise GoneError(f"version {source} is not kept here any more")
+
+    async def read_through(self, source: Version | SavedCopy) -> Content:
+        """Raises StoreError."""
+        tally = Tally()
+
+        def read_some(items: Iterator[Item]) -> bool:
+            batch = next_batch(items, wire.PART_BYTES, _weight)
+            for item in batch:
+                tally.add(item)
+            return bool(batch)
+
+        async with self._opened(source) as items:
+            while await self._deps.upload_worker.do(lambda: read_some(items)):
+                pass
+        return tally.content()
+
+    @contextlib.asynccontextmanager
+    async def _opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
+        """A version is pinned meanwhile. Use the iterator only in the thread of the uploads."""
+        store, worker = self._deps.store, self._deps.upload_worker
+        opened, items = contextlib.ExitStack(), named_copy.items_of(store, source)
+
+        def begin() -> None:
+            if isinstance(source, Version):
+                opened.callback(store.read_only.unpin, store.read_only.pin(source))
+            opened.callback(items.close)
+
+        try:
+            await worker.do(begin)
+            yield items
+        finally:
+            await asyncio.shield(worker.do(opened.close))
+
+    # --- Answering a peer ---
+
+    def handlers(self) -> dict[str, "grpc.RpcMethodHandler[Any, Any]"]:
+        read = pb.CopyRequest.FromString
+        return {
+            "DescribeCopy": grpc.unary_unary_rpc_method_handler(self._describe, read),
+            "ReadCopy": grpc.unary_stream_rpc_method_handler(self._send, read),
+        }
+
+    async def _describe(self, request: pb.CopyRequest, context: Any) -> bytes:
+        message = pb.CopyDescription()
+        async with self._admitted(request, context):
+            try:
+                source = await self.source_named(request.name)
+            except GoneError:
+                pass
+            else:
+                message = _put_description(await self.describe_own(source))
+        message.seal = self._seal(request.name, message)
+        return message.SerializeToString()
+
+    def _seal(self, name: str, message: pb.CopyDescription) -> bytes:
+        facts = f"{message.digest} {message.entries} {message.bytes} {message.altered}"
+        return self._local.seal.of_copy(name, facts)
+
+    async def _send(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[bytes]:
+        async with (
+            self._admitted(request, context),
+            self._opened(await self.source_named(request.name)) as items,
+            PartsAhead(self._deps, _put_parts(items)) as parts,
+        ):
+            async for part in parts:
+                yield part
+
+    @contextlib.asynccontextmanager
+    async def _admitted(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[None]:
+        """Admit a request, and turn errors into the status of the call."""
+        try:
+            peer = self._local.answerable(request.asker)
+            self._local.admit(peer, context, self._host(peer))
+        except HandshakeRefused as error:
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(error))
+            raise AssertionError from error  # Not reached: abort raises.
+        if self._running[peer] >= UPLOADS:
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, f"{peer} is reading already")
+        self._running[peer] += 1
+        try:
+            async with asyncio.timeout(self._deps.lifetime()):
+                yield
+        except StoreError as error:
+            await context.abort(grpc.StatusCode.INTERNAL, str(error))
+        except TimeoutError:
+            await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "MAX_TRANSFER_LIFETIME is over")
+        finally:
+            self._running[peer] -= 1
+
+    # --- Asking a peer ---
+
+    async def describe(self, peer: Name, name: str) -> Description | None:
+        """None means that the peer has no copy of that name. Raises PeerError."""
+        async with self._calling(peer, name) as (channel, request):
+            ask: Any = channel.unary_unary(f"{SERVICE}/DescribeCopy")
+            message = wire.parsed(pb.CopyDescription, await ask(request))
+            if not compare_digest(message.seal, self._seal(name, message)):
+                raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+            return _take_description(peer, message) if message.digest else None
+
+    async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
+        """Make the peer's copy a saved copy of this member. Raises PeerError, StoreError."""
+        loop = asyncio.get_running_loop()
+        async with self._calling(peer, name) as (channel, request):
+            ask: Any = channel.unary_stream(f"{SERVICE}/ReadCopy")
+            call = ask(request)
+
+            def items() -> Iterator[Item]:
+                while part := asyncio.run_coroutine_threadsafe(self._next(call), loop).result():
+                    yield from map(_take_item, wire.parsed(pb.CopyPart, part, MAX_MESSAGE).items)
+
+            writing = in_a_daemon_thread(
+                "copy", lambda: named_copy.receive(self._deps.store, self._roots, wanted, items())
+            )
+            try:
+                await asyncio.shield(writing)
+            finally:  # The thread must have cleaned up before the next download begins.
+                call.cancel()
+                await asyncio.gather(writing, return_exceptions=True)
+
+    async def _next(self, call: Any) -> bytes:
+        """Return the next part, or nothing at the end."""
+        while True:
+            try:
+                async with asyncio.timeout(IDLE_SECONDS):
+                    part = await call.read()
+            except TimeoutError:
+                raise PeerError(f"it sent nothing for {IDLE_SECONDS:g} s") from None
+            except asyncio.CancelledError:  # The download is given up.
+                return b""
+            if not isinstance(part, bytes):
+                return b""
+            if part:  # Otherwise it is a keepalive.
+                self._deps.metrics.got(len(part))
+                await self._deps.rate_in.take(len(part))
+                return part
+
+    @contextlib.asynccontextmanager
+    async def _calling(
+        self, peer: Name, name: str
+    ) -> AsyncGenerator[tuple[grpc.aio.Channel, bytes], None]:
+        """Give a connection and the request for it. Whatever the peer does wrong is a PeerError."""
+        life = self._peers.life(peer)
+        if not life:
+            raise PeerError(f"its replication daemon is not connected: {self._peers.trouble(peer)}")
+        request = pb.CopyRequest(asker=self._local.asker(life), name=name).SerializeToString()
+        try:
+            async with (
+                asyncio.timeout(self._deps.lifetime()),
+                await self._peers.channel(peer) as to,
+            ):
+                yield to, request
+        except (Refused, ProtocolError) as error:
+            self._deps.metrics.refused("transfer")
+            raise PeerError(f"what it sent is refused: {error}") from None
+        except TimeoutError:
+            raise PeerError("it took longer than MAX_TRANSFER_LIFETIME") from None
+        except (Unresolvable, *STREAM_ERRORS) as error:
+            raise PeerError(disk.printable(reason(error)[:500])) from None
+
+
+# --- The messages ---
+
+
+def _put_description(copy: Description) -> pb.CopyDescription:
+    return pb.CopyDescription(
+        digest=copy.content.digest,
+        entries=copy.content.entries,
+        bytes=copy.content.size,
+        altered=copy.altered,
+        taken_at=int(copy.taken_at) if 0 <= copy.taken_at <= LATEST_TIME else 0,
+        because=disk.printable(copy.because)[:MAX_WORDS],
+    )
+
+
+def _take_description(peer: Name, message: pb.CopyDescription) -> Description:
+    """Raises ProtocolError."""
+    if not HEX_256.fullmatch(message.digest):
+        raise ProtocolError("a digest is 64 hexadecimal digits")
+    content = Content(message.digest, message.entries, message.bytes)
+    taken_at = bounded(message.taken_at, "taken_at", LATEST_TIME)
+    return Description(peer, content, taken_at, words(message.because, "because"), message.altered)
+
+
+def _weight(item: Item) -> int:
+    return wire.weight(item) + OPEN_COST if isinstance(item, EntryChange) else len(item)
+
+
+def _put_parts(items: Iterator[Item]) -> Iterator[bytes]:
+    while batch := next_batch(items, wire.PART_BYTES, _weight):
+        yield pb.CopyPart(items=map(_put_item, batch)).SerializeToString()
+
+
+def _put_item(item: Item) -> pb.CopyItem:
+    if isinstance(item, EntryChange):
+        return pb.CopyItem(entry=wire.put_entry(item))
+    is_hole = item == disk.ZEROS[: len(item)]
+    return pb.CopyItem(zeros=len(item)) if is_hole else pb.CopyItem(content=item)
+
+
+def _take_item(message: pb.CopyItem) -> Item:
+    """Raises Refused, ProtocolError."""
+    if message.HasField("entry"):
+        return wire.take_entry(message.entry)
+    return message.content or bytes(bounded(message.zeros, "zeros", PIECE))

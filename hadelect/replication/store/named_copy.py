@@ -1,0 +1,204 @@
+"""What a name of `hadelect state restore` stands for, as one stream of entries and content.
+
+A kept version and a saved copy give the same stream. Its digest is computed like that of a version,
+so two members can compare their copies, and a saved version can be checked against its why.json.
+All functions block on the disk.
+"""
+
+import contextlib
+import errno
+import itertools
+import os
+import shutil
+from collections.abc import Callable, Generator, Iterator, Sequence
+from pathlib import Path
+
+from blake3 import blake3
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.versions import Version
+from hadelect.replication.files import disk
+from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, store_errors
+from hadelect.replication.files.file_tree import Root, Tree
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    BUCKETS,
+    RUN,
+    BlockRef,
+    EntryChange,
+    Kind,
+    Refused,
+    blocks_of,
+    bucket_digest,
+    bucket_of,
+    check_entry,
+    digests_of,
+    header_hash,
+    version_digest,
+)
+from hadelect.replication.store.saved_copies import Fill, SavedCopies, SavedCopy, Source, files_in
+from hadelect.replication.store.version_store import Store
+
+PIECE = RUN * BLOCK  # Bytes of content in one item; the last piece of a file is shorter.
+ENTRY_BYTES = 4096  # About what an entry takes on a disk besides its content.
+RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
+INCOMING = "incoming"  # Beside the directory of saved copies: a peer's copy until it is verified.
+
+# Each directory comes before its entries, and each file is followed by the pieces of its content.
+Item = EntryChange | bytes
+
+
+@frozen_struct
+class Content:
+    """All that tells one copy from another."""
+
+    digest: str
+    entries: int
+    size: int  # Bytes of its files.
+
+
+class Tally:
+    """Computes the Content of a stream."""
+
+    def __init__(self) -> None:
+        self.entries = self.size = 0
+        self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS)]
+        self._open: tuple[int, blake3] | None = None  # The bucket and the hash of the last entry.
+
+    def add(self, item: Item) -> None:
+        if isinstance(item, EntryChange):
+            self._close()
+            self._open = bucket_of(item.root, item.path), header_hash(item)
+            self.entries, self.size = self.entries + 1, self.size + item.size
+        else:
+            assert self._open is not None
+            self._open[1].update(digests_of(item))
+
+    def _close(self) -> None:
+        if self._open is not None:
+            self._buckets[self._open[0]].append(self._open[1].digest())
+        self._open = None
+
+    def content(self) -> Content:
+        self._close()
+        buckets = b"".join(bucket_digest(sorted(bucket)) for bucket in self._buckets)
+        return Content(version_digest(buckets), self.entries, self.size)
+
+
+# --- Reading, in the thread of the read-only store ---
+
+
+def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None, None]:
+    """Raises StoreError."""
+    if isinstance(source, Version):
+        yield from _items_of_version(store, source)
+        return
+    with store_errors(source.path), store.copies.trees_of(source.path) as trees:
+        for entry, _ in files_in(trees, source.name).entries:
+            if entry.kind is Kind.FILE:
+                yield from _file(trees[entry.root], entry)
+            else:
+                yield entry
+
+
+def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
+    """The read-only store verifies each block."""
+    changes = store.read_only.changes(version, None)
+    entries = [replace(change, first=0, blocks=b"") for change in changes if not change.more]
+    for entry in sorted(entries, key=lambda entry: (entry.root, entry.path)):
+        yield entry
+        if count := blocks_of(entry.size):
+            starts = range(0, count, RUN)
+            refs = (BlockRef(entry.root, entry.path, at, min(RUN, count - at)) for at in starts)
+            yield from store.read_only.read(version, refs)
+
+
+def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
+    with tree.naming(entry.path):
+        fd = tree.open(entry.path, disk.READ)
+    try:
+        size = os.fstat(fd).st_size
+        yield replace(entry, size=size)
+        for at in range(0, size, PIECE):
+            length = min(PIECE, size - at)
+            piece = os.pread(fd, length, at)
+            if len(piece) != length:
+                name = disk.printable(tree.full_path(entry.path))
+                raise GoneError(f"{name} changed while it was read")
+            yield piece
+    finally:
+        os.close(fd)
+
+
+# --- Receiving a peer's copy, in a thread of its own ---
+
+
+@frozen_struct
+class Delivery:
+    """A copy that a peer is about to send."""
+
+    name: str  # What it shall be called here.
+    because: str
+    content: Content  # What the peer has promised under its seal.
+
+
+def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
+    """Make a saved copy of the stream, if it is what was promised. Otherwise nothing stays.
+
+    Raises Refused, StoreError, and the errors of `items`.
+    """
+    home = store.copies.path.with_name(INCOMING)
+    with store_errors(home), contextlib.ExitStack() as opened:
+        tops = [opened.enter_context(contextlib.closing(Root(root))) for root in roots]
+        incoming = opened.enter_context(contextlib.closing(SavedCopies(home, tops)))
+        for left_over in incoming.all():
+            incoming.forget(left_over.name)
+        _require_room(home, wanted.content)
+        entries = _checked_entries(items, wanted.content, len(roots))
+        source = Source(wanted.name, wanted.content.size, entries)
+        try:
+            copy = incoming.save(source, Save(wanted.because, Concern.KEPT))
+        except OSError as error:
+            if error.errno in {errno.EEXIST, errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
+                raise Refused("its entries do not form a tree") from error
+            raise
+        copy.path.rename(store.copies.path / copy.name)
+
+
+def _require_room(home: Path, content: Content) -> None:
+    """Raises NoRoomToSaveError, OSError."""
+    needed = content.size + content.entries * ENTRY_BYTES + RESERVE
+    if (lacking := needed - shutil.disk_usage(home).free) > 0:
+        raise NoRoomToSaveError(f"{lacking} bytes more must be free in {home}: make room there")
+
+
+def _checked_entries(
+    items: Iterator[Item], promised: Content, roots: int
+) -> Iterator[tuple[EntryChange, Fill]]:
+    """Each Fill must be called before the next entry is taken. Raises Refused."""
+    tally = Tally()
+    for entry in items:
+        if not isinstance(entry, EntryChange) or entry.kind is Kind.GONE:
+            raise Refused("something else came where an entry was expected")
+        check_entry(entry, roots)
+        tally.add(entry)
+        if tally.entries > promised.entries or tally.size > promised.size:
+            raise Refused("it is larger than was said")
+        yield entry, _filler(entry, items, tally.add)
+    if tally.content() != promised:
+        raise Refused("it does not match its digest")
+
+
+def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], None]) -> Fill:
+    def fill(into: int) -> None:
+        for at, piece in zip(
+            range(0, entry.size, PIECE), itertools.chain(items, [b""]), strict=False
+        ):
+            if not isinstance(piece, bytes) or len(piece) != min(PIECE, entry.size - at):
+                raise Refused(f"the content of {entry.path[:200]!r} breaks off")
+            count(piece)
+            disk.fill(into, piece, at)
+        disk.truncate(into, entry.size)  # It may end with a hole.
+
+    return fill

@@ -1,0 +1,81 @@
+"""The file `state.restoring` in HAD_STATE_DIR, which says that a restore has begun on this member.
+
+The leader's HAD writes it before it stops the scheduler. The replication daemon removes it when the
+files are restored. While it exists, the supervisor starts no scheduler here, even after a reboot.
+"""
+
+import json
+import os
+import shlex
+from pathlib import Path
+
+from hadelect.config.errors import printable
+from hadelect.core.frozen import frozen_struct
+from hadelect.supervisor.state_lock import restoring_path
+
+FORMAT = 1
+LONGEST_NAME = 300  # Characters of the name or path of a copy, and of a member.
+
+
+@frozen_struct
+class UnfinishedRestore:
+    name: str = "NAME"  # Of the copy.
+    member: str = ""  # Whose copy the operator chose, if anybody's.
+    has_paused: bool = False  # The restore has paused the pool, so it also ends the pause.
+
+    @property
+    def advice(self) -> str:
+        return (
+            "a restore of the state is not finished, and no scheduler starts until it is:"
+            f" `{restore_command(self.name, self.member)}` finishes it;"
+            " `hadelect state restore --cancel --reason WHY` goes on with the files as they are"
+        )
+
+
+def restore_command(name: str, member: str = "") -> str:
+    """Return the command that restores this copy, ready to be pasted into a shell."""
+    origin = f" --from {shlex.quote(member)}" if member else ""
+    return printable(f"hadelect state restore {shlex.quote(name)} --reason WHY{origin}")
+
+
+def _path(state_dir: Path) -> Path:
+    return Path(restoring_path(str(state_dir / "state.lock")))
+
+
+def read(state_dir: Path) -> UnfinishedRestore | None:
+    """A file that cannot be understood still counts: the supervisor does not read it at all."""
+    if not os.path.lexists(_path(state_dir)):
+        return None
+    try:
+        stored = json.loads(_path(state_dir).read_bytes())
+        name, member = str(stored["name"])[:LONGEST_NAME], str(stored["member"])[:LONGEST_NAME]
+        return UnfinishedRestore(name, member, stored["has_paused"] is True)
+    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+        return UnfinishedRestore()
+
+
+def write(state_dir: Path, restore: UnfinishedRestore) -> None:
+    """Raises OSError."""
+    stored = {"name": restore.name, "member": restore.member, "has_paused": restore.has_paused}
+    new = _path(state_dir).with_suffix(".restoring.new")
+    with new.open("w", encoding="ascii") as file:
+        json.dump({"format": FORMAT, **stored}, file)
+        file.flush()
+        os.fsync(file.fileno())
+    new.replace(_path(state_dir))
+    _sync(state_dir)
+
+
+def remove(state_dir: Path) -> None:
+    """Raises OSError."""
+    if os.path.lexists(_path(state_dir)):
+        _path(state_dir).unlink(missing_ok=True)
+        _sync(state_dir)
+
+
+def _sync(directory: Path) -> None:
+    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)

@@ -1,0 +1,63 @@
+"""For a restore, an operator stops the scheduler and starts it again with two orders."""
+
+from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
+from hadelect.core.events import Restart, Shutdown
+from hadelect.core.queries import is_idle
+from hadelect.core.replica_gate import leader_update
+from hadelect.core.versions import Replica
+from hadelect.core.vocabulary import CommandKind, ControlleeState
+from tests.core.member import B, Member, leader_of, of, rules_of
+from tests.core.test_commands import DONE, begins, ended, running_with, tree
+from tests.core.test_replica_gate import PREPARE, RULES, asked, copy_of, elected, running
+
+
+def stop(member: Member) -> tuple[Effect, ...]:
+    return member.feed(Restart(3, "a restore", stop_only=True))
+
+
+def is_obeyed(effects: tuple[Effect, ...]) -> bool:
+    return of(effects, Answer)[0].ok
+
+
+def test_it_stays_stopped_without_a_pause_and_the_next_start_asks_the_daemon() -> None:
+    member = running(copy_of(5))
+    assert of(stop(member), EndRun)
+    assert not of((*tree(member, ControlleeState.STOPPED), *member.wait(100)), Start)
+    assert leader_update(RULES, member.state).stopped
+    assert asked((*member.feed(Restart(4, "done")), *member.wait(1))).errand is PREPARE
+
+
+def test_after_the_next_start_a_crash_is_answered_again() -> None:
+    member = running_with(CommandKind.PRE_STOP)
+    assert begins(stop(member)) == [CommandKind.PRE_STOP]
+    assert of(ended(member, DONE), EndRun)
+    tree(member, ControlleeState.STOPPED)
+    member.feed(Restart(4, "done"))
+    assert of(member.wait(10), Start)
+    tree(member, ControlleeState.RUNNING, pid=8)
+    assert of((*tree(member, ControlleeState.STOPPED), *member.wait(10)), Start)
+
+
+def test_a_start_that_waits_for_its_backoff_is_called_off() -> None:
+    member = running_with()
+    tree(member, ControlleeState.STOPPED, because="exit 1")
+    member.wait(10)
+    tree(member, ControlleeState.RUNNING, pid=8)
+    tree(member, ControlleeState.STOPPED, because="exit 1")
+    assert is_obeyed(stop(member))
+    assert not of(member.wait(400), Start)
+    assert is_idle(member.state)
+
+
+def test_a_start_that_waits_for_its_state_is_called_off() -> None:
+    member, effects = elected(Replica())
+    assert [cancel.id for cancel in of(stop(member), Cancel)] == [asked(effects).id]
+    assert is_idle(member.state)
+
+
+def test_nothing_is_stopped_while_it_starts_or_stops_or_runs_elsewhere() -> None:
+    leaving, stopping = running_with(), running_with(CommandKind.PRE_STOP)
+    leaving.feed(Shutdown("an upgrade"))
+    stop(stopping)
+    for member in (Member(rules_of()), leader_of(rules_of(), B), leaving, stopping):
+        assert not is_obeyed(stop(member))

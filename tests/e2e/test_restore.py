@@ -1,0 +1,136 @@
+"""`hadelect state restore` in a running pool: one command, on any member."""
+
+import shutil
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.administrator import alarm_of, command_in, one_line, says, status_ok, typed, warning
+from tests.e2e.host import Host
+from tests.e2e.replicas import Replicas, delete_content, write_scripts
+
+Replicated = Callable[..., Replicas]
+SCRIPTS = 40
+UNFINISHED = "a restore of the state is not finished"
+
+
+def after_rm_rf(pool: Replicas) -> tuple[Host, list[str]]:
+    """Gives the leader, and the command that its alarm names."""
+    leader = pool.running(scripts=SCRIPTS)
+    with pool.quiet():
+        delete_content(pool.state(leader))
+    pool.have_scripts(0)
+    for host in pool.lab.hosts:
+        alarm_of(host)
+    return leader, command_in(alarm_of(leader), "state restore")
+
+
+def is_paused(host: Host) -> bool:
+    return "paused" in host.cli("status").stdout
+
+
+def test_one_command_on_a_standby_while_the_third_member_is_off(
+    keyed: Replicated, mode: str
+) -> None:
+    """Without --yes, nothing is stopped."""
+    pool = keyed(mode)
+    leader, _ = after_rm_rf(pool)
+    standby, third = pool.lab.peers(leader)
+    restore, before = command_in(alarm_of(standby), "state restore"), pool.lab.ran()
+    pool.power_off(third)
+    says(leader, "is unreachable")
+    assert "add --yes" in typed(standby, *restore, code=1)
+    assert pool.lab.ran().pid == before.pid
+    assert "runs again" in typed(standby, *restore, "--yes")
+    pool.have_scripts(SCRIPTS, leader, standby)
+    pool.grown()
+    assert not is_paused(leader)
+    pool.start_all(third)
+    pool.have_scripts(SCRIPTS)
+    pool.lab.never_two()
+
+
+@pytest.mark.parametrize(("hold", "end"), [("pause", "resume"), ("disable", "enable")])
+def test_an_operators_hold_stays(keyed: Replicated, hold: str, end: str) -> None:
+    """In a pause nobody is asked, and the scheduler waits for `resume`."""
+    pool = keyed("majority")
+    leader, restore = after_rm_rf(pool)
+    starts = len(pool.ledger.began())
+    typed(leader, hold, "--reason", "my own")
+    typed(leader, *restore, *(["--yes"] if hold == "disable" else []))
+    pool.have_scripts(SCRIPTS)
+    assert "my own" in one_line(typed(leader, "status", code=1))
+    assert hold == "disable" or len(pool.ledger.began()) == starts
+    typed(leader, end)
+    pool.grown()
+    pool.have_scripts(SCRIPTS)
+    pool.lab.never_two()
+
+
+def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
+    """Each listed command works on any member."""
+    pool = keyed("majority")
+    leader, _ = after_rm_rf(pool)
+    for count, host in enumerate(pool.lab.peers(leader), start=1):
+        write_scripts(host.home / "state/replication/aside/mine/0.state", count)
+    listed = typed(leader, "state", "restore", "mine", "--reason", "trial", "--yes", code=1)
+    assert "different copies" in listed
+    assert not is_paused(leader)
+    typed(leader, *command_in(listed.partition("); ")[2], "state restore"), "--yes")
+    pool.have_scripts(2)
+    assert not [copy for copy in pool.saved(leader) if "mine" in copy.name]
+
+
+def failed_restore(pool: Replicas) -> tuple[Host, str]:
+    """A copy without any file passes the check, but is refused once the scheduler has ended."""
+    leader, restore = after_rm_rf(pool)
+    (leader.home / "state/replication/aside/hollow/0.state").mkdir(parents=True)
+    said = typed(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
+    assert UNFINISHED in one_line(said)
+    return leader, restore[2]
+
+
+def test_after_a_failure_nothing_starts_until_it_is_repeated(keyed: Replicated, mode: str) -> None:
+    """Not by `resume` or `restart`, not after a power cut, and not on another member."""
+    pool = keyed(mode)
+    leader, good = failed_restore(pool)
+    standby, starts = pool.lab.peers(leader)[0], len(pool.ledger.began())
+    for command in ("resume", "restart", "handover"):
+        assert UNFINISHED in one_line(typed(standby, command, code=1))
+    pool.power_cut(leader)
+    says(standby, "does not answer")
+    pool.start_all(leader)
+    advice = says(standby, UNFINISHED, "NEGOTIATOR stopped")
+    assert "hadelect restart" not in advice
+    assert len(pool.ledger.began()) == starts
+    aside = leader.home / "state/replication/aside"
+    shutil.copytree(aside / good / "0.state", aside / "hollow/0.state", dirs_exist_ok=True)
+    assert "runs again" in typed(standby, *command_in(advice, "state restore hollow"))
+    pool.have_scripts(SCRIPTS)
+    assert not is_paused(leader)
+    pool.lab.never_two()
+
+
+def test_a_failed_restore_can_be_given_up(keyed: Replicated) -> None:
+    pool = keyed("majority")
+    leader, _ = failed_restore(pool)
+    standby = pool.lab.peers(leader)[0]
+    typed(standby, *command_in(says(standby, UNFINISHED), "state restore --cancel"))
+    pool.grown()
+    assert not is_paused(leader)
+    assert UNFINISHED not in one_line(leader.cli("status").stdout)
+
+
+def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
+    pool = keyed("majority", manner="plain")
+    write_scripts(pool.state(pool.lab.hosts[0]), SCRIPTS)
+    pool.start()
+    typed(pool.lab.hosts[0], "state", "adopt", "--reason", "trial")
+    pool.lab.start()
+    pool.lab.calm(lease=5)
+    leader = pool.current()
+    pool.lose_live(leader)
+    advice = warning(leader, "the state is missing", "state restore")
+    typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
+    pool.have_scripts(SCRIPTS)
+    status_ok(pool.lab.hosts)

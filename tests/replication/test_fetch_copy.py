@@ -1,0 +1,170 @@
+"""A daemon finds the copy of a name on any member, fetches it, and believes only its digest."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+import grpc.aio
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.core.versions import continued
+from hadelect.core.vocabulary import Term
+from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.replication.files.manifest import EntryChange, Kind, Refused
+from hadelect.replication.store import named_copy
+from hadelect.replication.store.named_copy import PIECE, Delivery, Item, Tally
+from tests.replication.daemons import Running, pool
+
+Pair = list[Running]
+
+
+@pytest.fixture
+async def pair(tmp_path: Path) -> AsyncIterator[Pair]:
+    async with pool(tmp_path) as daemons:
+        yield daemons
+
+
+def name_of(one: Running) -> str:
+    return one.daemon.driver.rules.me
+
+
+def files_of(one: Running, copy: str) -> Path:
+    return one.store.copies.path / copy / f"0.{one.root.name}"
+
+
+def put_copy(one: Running, copy: str, content: bytes) -> None:
+    files_of(one, copy).mkdir(parents=True)
+    (files_of(one, copy) / "job").write_bytes(content)
+
+
+def fill(top: Path) -> None:
+    (top / "hash.1/job.1").mkdir(parents=True)
+    (top / "hash.1/job.1/script").write_bytes(os.urandom(PIECE + 7))
+    (top / "hash.1/job.1/script").chmod(0o750)
+    (top / "hash.1.old").touch()
+    (top / os.fsdecode(b"odd\n\xff")).symlink_to("/nowhere")
+    with (top / "sparse").open("wb") as sparse:
+        sparse.truncate(3 * PIECE + 1)
+
+
+def listed(top: Path) -> dict[Path, object]:
+    def content(path: Path) -> object:
+        return path.readlink() if path.is_symlink() else path.is_dir() or path.read_bytes()
+
+    return {p.relative_to(top): (p.lstat().st_mode, content(p)) for p in top.rglob("*")}
+
+
+async def take_version(one: Running, *, saved: bool = False) -> str:
+    """Gives the name of a version of the live files, or of a saved copy of it."""
+
+    def take() -> str:
+        line = one.store.adopt(lambda digest: continued(None, Term(1), digest, one.store.number))
+        copy = one.store.save_for_drill("a test") if saved else None
+        return copy.name if copy else str(line.version)
+
+    return await one.daemon._worker.do(take)
+
+
+async def fetch(one: Running, name: str, **more: Any) -> pb.FetchCopyReply:
+    async with grpc.aio.insecure_channel(f"unix:{one.daemon.config.replication_socket}") as channel:
+        return await StateStub(channel).FetchCopy(pb.FetchCopyRequest(name=name, **more))
+
+
+@pytest.mark.parametrize("saved", [False, True])
+async def test_a_peers_version_or_saved_copy_arrives_whole(pair: Pair, saved: bool) -> None:
+    ours, theirs = pair
+    fill(theirs.root)
+    name = await take_version(theirs, saved=saved)
+    assert (await fetch(ours, name, dry_run=True)).ok
+    assert not ours.store.saved_copies()
+    for _ in range(2):  # A second attempt replaces the first.
+        reply = await fetch(ours, name)
+        assert reply.ok, reply.text
+    (copy,) = ours.store.saved_copies()
+    assert (copy.name, copy.alarms) == (reply.name, False)
+    assert listed(files_of(ours, copy.name)) == listed(theirs.root)
+    assert (files_of(ours, copy.name) / "sparse").stat().st_blocks == 0
+
+
+async def test_different_copies_are_refused_until_one_is_chosen(pair: Pair) -> None:
+    ours, theirs = pair
+    for one in pair:
+        put_copy(one, "same", b"same")
+        put_copy(one, "none", name_of(one).encode())
+    assert (await fetch(ours, "same")).name == "same"
+    refused = await fetch(ours, "none")
+    assert not refused.ok
+    for one in pair:
+        assert f"`hadelect state restore none --reason WHY --from {name_of(one)}`" in refused.text
+    assert (await fetch(ours, "none", prefer_own=True)).name == "none"
+    chosen = await fetch(ours, "none", member=name_of(theirs))
+    assert (files_of(ours, chosen.name) / "job").read_text() == name_of(theirs)
+
+
+async def test_a_damaged_copy_is_taken_only_by_choice(pair: Pair) -> None:
+    ours, theirs = pair
+    (theirs.root / "job").write_bytes(b"whole")
+    name = await take_version(theirs, saved=True)
+    (files_of(theirs, name) / "job").write_bytes(b"wrong")
+    assert "changed since it was saved" in (await fetch(ours, name)).text
+    assert (await fetch(ours, name, member=name_of(theirs))).ok
+
+
+async def test_content_that_changes_on_its_way_is_thrown_away(pair: Pair) -> None:
+    ours, theirs = pair
+    (theirs.root / "job").write_bytes(b"whole")
+    name = await take_version(theirs)
+    theirs.store.altered = bytes.upper
+    assert "does not match its digest" in (await fetch(ours, name)).text
+    assert not ours.store.saved_copies()
+
+
+async def test_an_unknown_name_or_member_is_refused(pair: Pair) -> None:
+    ours, theirs = pair
+    assert f"{name_of(theirs)} has no copy" in (await fetch(ours, "../aside")).text
+    assert "name one of" in (await fetch(ours, "none", member="witness:1")).text
+
+
+@pytest.mark.parametrize("method", ["DescribeCopy", "ReadCopy"])
+async def test_only_a_peer_with_the_key_is_answered(pair: Pair, method: str) -> None:
+    ours, theirs = pair
+    put_copy(theirs, "none", b"private")
+    asker = pb.Asker(pool=ours.daemon.config.pool, sender=name_of(ours), protocol=1, seal=bytes(32))
+    request = pb.CopyRequest(asker=asker, name="none").SerializeToString()
+    async with grpc.aio.insecure_channel(theirs.daemon.spec.me.name) as channel:
+        call: Any = channel.unary_stream(f"/hadelect.v1.Replication/{method}")(request)
+        assert await call.code() is grpc.StatusCode.PERMISSION_DENIED
+
+
+TOP = EntryChange(0, b"", Kind.DIRECTORY, 0o700)
+FILE = EntryChange(0, b"job", Kind.FILE, 0o600, size=3)
+LINK = EntryChange(0, b"link", Kind.SYMLINK, target=b"..")
+INVALID: dict[str, list[Item]] = {
+    "a path that leads out": [TOP, replace(FILE, path=b"../job"), b"abc"],
+    "a path through a link": [TOP, LINK, replace(FILE, path=b"link/job"), b"abc"],
+    "an unknown root": [replace(TOP, root=1)],
+    "no directory above": [FILE, b"abc"],
+    "one name twice": [TOP, FILE, b"abc", FILE, b"abc"],
+    "too little content": [TOP, FILE],
+    "too much content": [TOP, FILE, b"abc", b"d"],
+    "a deleted entry": [TOP, EntryChange(0, b"job", Kind.GONE)],
+}
+
+
+@pytest.mark.parametrize("stream", INVALID.values(), ids=INVALID)
+async def test_an_invalid_stream_leaves_nothing(pair: Pair, stream: list[Item]) -> None:
+    """Although it has the digest that was promised."""
+    ours, tally = pair[0], Tally()
+    for item in stream:
+        tally.add(item)
+    wanted = Delivery("fetched-x", "a test", tally.content())
+    items: Iterator[Item] = iter(stream)
+    with pytest.raises(Refused):
+        await asyncio.to_thread(named_copy.receive, ours.store, [ours.root], wanted, items)
+    assert not ours.store.saved_copies()
+    assert not list(ours.store.copies.path.with_name(named_copy.INCOMING).iterdir())
