@@ -107,6 +107,8 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """
     if bool(name) == cancel:
         raise click.UsageError("name a saved copy or a version, or say --cancel without a name")
+    if not reason.strip():
+        return pb.OrderReply(ok=False, text="say --reason why")
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     request = RestoreStateRequest(

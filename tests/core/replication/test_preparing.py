@@ -767,7 +767,7 @@ def test_restore_where_it_was_written() -> None:
     pool = leading()
     pool.write(A, 2)
     old = f"{FIRST}.2"
-    assert restored(pool, A, old).startswith("no: the scheduler runs on these files: stop")
+    assert restored(pool, A, old).startswith("no: the scheduler runs on these files: type")
     pool.tell(B, SECOND)
     pool.running.discard(A)
     pool.run()
