@@ -174,7 +174,7 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
     leading = state.leading
     if state.role is Role.LEADER and leading is not None:
         term, stopped = writes_under(rules, state), is_stopped(rules, state, leading)
-        leaving = state.leaving is not None
+        leaving = state.leaving is not None or state.controllee.state is ControlleeState.STOPPING
         return LeaderUpdate(
             state.leader, term, True, leading.started, stopped, state.since, leaving
         )

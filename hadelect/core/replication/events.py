@@ -70,7 +70,7 @@ class LeaderUpdate:
     started: bool = False  # … and its scheduler was started on the live files.
     stopped: bool = False  # It has ended since, and does not start again at once.
     since: Millis | None = None  # When the leadership began, on this machine's clock.
-    leaving: bool = False  # It resigns: a Flush will follow when the scheduler has ended.
+    leaving: bool = False  # HAD stops the scheduler, or resigns. A Flush or a start may follow.
 
 
 @frozen_struct

@@ -227,7 +227,10 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         and (not state.writes or update.stopped > before.update.stopped)
     ):
         on_controllee_ended(state)
+    if state.role is Role.WRITING and update.leaving:
+        provenance.on_stop_begun(state)
     if wrote and not state.writes:
+        provenance.on_leadership_ended(state)
         words = f"takes no more versions under term {before.update.term}"
         state.tell(Matter.ROLE, words, state.version)
 

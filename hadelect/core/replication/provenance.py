@@ -6,6 +6,7 @@
                        │   is of its last seconds                                       │
                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
 
+Files that are missing when HAD begins to stop the scheduler go from RUNNING to REPLACED.
 Files in RUNNING, ENDED and EDITED become versions. All others are replaced by the newest version.
 A start leads to RUNNING from every phase, and another member's version to COPY.
 """
@@ -33,6 +34,12 @@ def are_ours(state: State) -> bool:
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
         return False
     return phase in OURS and not state.live.other_directory
+
+
+def are_remains(state: State) -> bool:
+    """Whether the live files hold only what a scheduler wrote at its end into a deleted state."""
+    record = state.provenance
+    return record.phase is Phase.REPLACED and record.gap is BreakCause.VANISHED
 
 
 def has_unsaved_writes(state: State) -> bool:
@@ -118,6 +125,24 @@ def have_vanished(state: State) -> bool:
     phase = state.provenance.phase
     gave_up = phase is Phase.COPY and state.terms.highest_foreign == state.had.update.term
     return bool(state.live.missing) or phase is Phase.REPLACED or (gave_up and not state.clean)
+
+
+def on_stop_begun(state: Draft) -> None:
+    """If the state is missing now, what the scheduler writes at its end does not become the state.
+
+    Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
+    scripts. A start on those files would fail every pending job.
+    """
+    record = state.provenance
+    if state.live.missing and record.gap is BreakCause.VANISHED:
+        state.provenance = Provenance(record.term, Phase.REPLACED, record.gap)
+
+
+def on_leadership_ended(state: Draft) -> None:
+    """The last writes before a deletion may be in no version, so we cannot vouch for this term."""
+    if are_remains(state):
+        highest = max(state.terms.highest_foreign, state.provenance.term)
+        state.terms = replace(state.terms, highest_foreign=highest)
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:

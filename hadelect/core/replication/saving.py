@@ -70,6 +70,10 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
         concern = before_break(cause).concern if cause else Concern.LEFTOVER
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
         return Save(because, concern, lag.parted_ms(rules, state, line))
+    if provenance.are_remains(state):
+        return Save(
+            "the scheduler wrote these files at its end, into a deleted state", Concern.KEPT
+        )
     if state.live.other_directory:
         return Save(
             "these files were on another disk, and may be older than the state", Concern.ALARM

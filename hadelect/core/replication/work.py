@@ -108,7 +108,7 @@ def look(state: State) -> Make:
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    if not lines.may_write(state, state.had.update.term):
+    if not lines.may_write(state, state.had.update.term) or provenance.are_remains(state):
         return None
     full = state.held is None or state.now >= state.live.look_due
     full = full or state.provenance.gap is BreakCause.EMPTY_START

@@ -1,0 +1,54 @@
+"""What a scheduler writes at its end into a deleted state does not become the state."""
+
+from hadelect.core.events import Restart
+from hadelect.core.replica_gate import leader_update
+from hadelect.core.replication.effects import Concern
+from hadelect.core.replication.events import LeaderUpdate
+from tests.core.replication.policies import A, B, Pool
+from tests.core.replication.test_policy import FIRST, SECOND, leading
+from tests.core.test_replica_gate import RULES, copy_of, running
+
+
+def stopped_after(*, deletion: bool) -> Pool:
+    """HAD stops the scheduler of A, which takes a while and writes once more."""
+    pool = leading()
+    if deletion:
+        pool.daemons[A].lose_live()
+    pool.wait(1_000)
+    since = pool.elected[FIRST]
+    pool.daemons[A].feed(LeaderUpdate(A, FIRST, True, True, False, since, leaving=True))
+    pool.write(A, 5)
+    pool.wait(11_000)
+    return pool
+
+
+def test_the_daemon_hears_of_the_stop_before_a_restart() -> None:
+    member = running(copy_of(5))
+    member.feed(Restart(3, "an upgrade"))
+    assert leader_update(RULES, member.state).leaving
+
+
+def test_a_restart_is_on_the_last_version() -> None:
+    pool = stopped_after(deletion=True)
+    pool.pause(A, FIRST)
+    pool.resume(A, FIRST)
+    assert pool.saved(A) == [([5], Concern.KEPT)]
+    pool.write(A, 6)
+    assert pool.live(A) == pool.live(B) == [1, 6]
+
+
+def test_a_successor_starts_on_the_last_version_and_the_flush_says_so() -> None:
+    pool = stopped_after(deletion=True)
+    flushed = pool.flush(A, FIRST, B)
+    assert flushed
+    assert not flushed.ok
+    pool.end()
+    assert pool.daemons[A].state.terms.highest_foreign == FIRST
+    pool.lead(B, SECOND)
+    pool.wait(11_000)
+    assert pool.live(A) == pool.live(B) == [1]
+    assert pool.saved(A) == [([5], Concern.KEPT)]
+
+
+def test_the_last_writes_into_a_whole_state_are_taken() -> None:
+    assert stopped_after(deletion=False).live(B) == [1, 5]
