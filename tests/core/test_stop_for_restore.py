@@ -1,8 +1,8 @@
 """For a restore, an operator stops the scheduler and starts it again with two orders."""
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
-from hadelect.core.events import Restart, Shutdown
-from hadelect.core.queries import is_idle
+from hadelect.core.events import ReadinessChanged, Restart, Shutdown
+from hadelect.core.queries import is_idle, standing_of
 from hadelect.core.replica_gate import leader_update
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, ControlleeState
@@ -61,3 +61,13 @@ def test_nothing_is_stopped_while_it_starts_or_stops_or_runs_elsewhere() -> None
     stop(stopping)
     for member in (Member(rules_of()), leader_of(rules_of(), B), leaving, stopping):
         assert not is_obeyed(stop(member))
+
+
+def test_a_leader_tells_its_peers_why_it_is_not_ready_only_while_it_runs_nothing() -> None:
+    member = running(copy_of(5))
+    member.feed(ReadinessChanged("a restore is not finished"))
+    assert not standing_of(RULES, member.state, member.state.now).unready_because
+    stop(member)
+    tree(member, ControlleeState.STOPPED)
+    told = standing_of(RULES, member.state, member.state.now)
+    assert told.unready_because == "a restore is not finished"

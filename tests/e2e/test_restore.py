@@ -84,7 +84,9 @@ def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
 def failed_restore(pool: Replicas) -> tuple[Host, str]:
     """A copy without any file passes the check, but is refused once the scheduler has ended."""
     leader, restore = after_rm_rf(pool)
-    (leader.home / "state/replication/aside/hollow/0.state").mkdir(parents=True)
+    hollow = leader.home / "state/replication/aside/hollow"
+    (hollow / "0.state").mkdir(parents=True)
+    (hollow / "why.json").write_text('{"because": "a trial", "taken_at": 0}')
     said = typed(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
     assert UNFINISHED in one_line(said)
     return leader, restore[2]
