@@ -268,8 +268,8 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 def restart_after_pause(state: Draft) -> None:
     """An administrator may have worked on the state files meanwhile."""
     assert state.leading is not None
-    state.leading = replace(state.leading, must_prepare=True, stays_stopped=False)
-    state.restart_at = state.now
+    state.leading = replace(state.leading, stays_stopped=False)
+    state.leading, state.restart_at = replace(state.leading, must_prepare=True), state.now
 
 
 def pause_before(restart_number: int) -> int:

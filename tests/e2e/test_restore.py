@@ -1,13 +1,20 @@
 """`hadelect state restore` in a running pool: one command, on any member."""
 
+import os
 import shutil
+import signal
+import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from tests.e2e.administrator import alarm_of, command_in, one_line, says, status_ok, typed, warning
-from tests.e2e.host import Host
+from tests.e2e.host import Host, environment
+from tests.e2e.lab import STARTS, until
+from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, delete_content, write_scripts
+from tests.e2e.test_saved_copies import end_scheduler
 
 Replicated = Callable[..., Replicas]
 SCRIPTS = 40
@@ -136,3 +143,41 @@ def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
     typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
     pool.have_scripts(SCRIPTS)
     status_ok(pool.lab.hosts)
+
+
+def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_path: Path) -> None:
+    """HAD_PRE_STOP holds the restore up until the command has been interrupted."""
+    hook, stops = tmp_path / "hook", tmp_path / "stops"
+    hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
+    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
+    leader, restore = after_rm_rf(pool)
+    keyboard, terminal = os.openpty()
+    command = pool.lab.peers(leader)[0].command(*restore)
+    with subprocess.Popen(command, stdin=terminal, env=environment()) as declined:
+        os.write(keyboard, b"n\n")
+    assert (declined.returncode, stops.exists()) == (1, False)
+    with subprocess.Popen(command, stdin=terminal, env=environment()) as interrupted:
+        os.write(keyboard, b"y\n")
+        until(stops.exists, STARTS, leader.tail)
+        interrupted.send_signal(signal.SIGINT)
+    for fd in (keyboard, terminal):
+        os.close(fd)
+    assert interrupted.returncode == 130
+    stops.unlink()
+    pool.have_scripts(SCRIPTS)
+    pool.grown()
+    hook.write_text("")
+
+
+def test_daemons_of_the_last_release_restore_as_they_did(keyed: Replicated, tmp_path: Path) -> None:
+    """The package is upgraded, but its daemons have not been restarted yet."""
+    pool, release = keyed("majority"), unpacked("cf9464f", tmp_path / "release")
+    for host in pool.lab.hosts:
+        host.environment["PYTHONPATH"] = str(release)
+    leader, restore = after_rm_rf(pool)
+    assert "stop the HADs" in typed(leader, *restore, "--yes", code=1)
+    typed(leader, "pause", "--reason", "a script")
+    end_scheduler(leader)
+    typed(leader, *restore)
+    typed(leader, "resume")
+    pool.have_scripts(SCRIPTS)

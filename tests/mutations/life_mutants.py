@@ -103,8 +103,8 @@ RELOADS = (
     Mutant(
         "a restart by an operator counts as a failure",
         "core/controllee.py",
-        "    if planned:\n",
-        "    if not planned and leading.restarting:\n",
+        "    elif planned:\n",
+        "    elif not planned and leading.restarting:\n",
         "whoever restarts the scheduler three times moves it",
         story("story_restart"),
     ),
