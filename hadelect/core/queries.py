@@ -386,9 +386,9 @@ def is_idle(state: State) -> bool:
     return state.controllee.state is ControlleeState.STOPPED
 
 
-def why_idle(state: State) -> str:
+def why_stopped(state: State) -> str:
     """Why a leader that runs nothing is not ready to start, such as an unfinished restore."""
-    return state.fitness.unready if is_idle(state) else ""
+    return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
 
 
 def unfit_because(rules: Rules, state: State) -> str:
@@ -706,7 +706,7 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         longest_lease_ms=longest_lease(rules, state),
         config=state.record.config.id if state.record.config else NO_CONFIG,
         drained_because=state.record.drained_because,
-        unready_because=why_idle(state) if leads else unready_because(state),
+        unready_because=why_stopped(state) if leads else unready_because(state),
         other_mode=state.durable < state.mode_serial
         or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
         lock=lock_of_leader(rules, state) if rules.uses_lock else "",

@@ -85,7 +85,7 @@ class LockWaiter:
             self._not_locked(error.errno or 0)
             return
         if os.path.lexists(restoring_path(self._path)):
-            self._on_failed("a restore of the state is not finished: see `hadelect status`")
+            self._on_failed("a restore of the state is not finished: repeat or cancel it")
             return
         gone = precheck(precheck_path(self._path))
         self._on_failed(gone, lacks_state=True) if gone else self._on_locked()
