@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok, among
@@ -14,6 +15,7 @@ from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 DELETE = f"rm -rf {STATE}/*"
 EMPTY = f"truncate -s 0 {STATE}/hash.*/job.*/script"
+FORGET = "hadelect status | grep -o 'hadelect state forget [^`]*' | sh || true"
 
 
 @pytest.fixture(scope="module")
@@ -57,11 +59,12 @@ def queue(cluster: Cluster) -> Iterator[dict[str, int]]:
     print(f"pending jobs: {len(before)} before the accident, {len(after)} after the repair")
     assert before.items() <= after.items()
     cluster.runs(next(iter(before)))
-    for head in cluster.heads:
-        head.wait_for(f"{FORGET}; hadelect status")
 
+    def is_ok() -> bool:
+        on_all(cluster.heads, FORGET)
+        return not cluster.login.tried("hadelect status").returncode
 
-FORGET = "hadelect status | grep -o 'hadelect state forget [^`]*' | sh || true"
+    until(is_ok, 120, lambda: cluster.login.tried("hadelect status").stdout)
 
 
 def advice(machine: Machine, about: str) -> str:

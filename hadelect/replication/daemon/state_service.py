@@ -114,8 +114,8 @@ class StateView:
 
     def _raise_alarms(self) -> None:
         sources = self._sources
-        owner = sources.me if sources.peers() else ""
-        alarms = [saved_copy_warning(copy, owner) for copy in self.asides if copy.alarms]
+        alarming, alone = [copy for copy in self.asides if copy.alarms], not sources.peers()
+        alarms = [saved_copy_warning(copy, sources.me, alone=alone) for copy in alarming]
         if sources.store.provenance_file.is_away_from_home:
             alarms.insert(0, directory_warning(sources.roots))
         if tuple(alarms) != self._alarms:
@@ -169,13 +169,13 @@ class StateView:
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
-def saved_copy_warning(copy: SavedCopy, owner: str) -> str:
+def saved_copy_warning(copy: SavedCopy, owner: Name, *, alone: bool) -> str:
     """A version is the same on every member. For other files, the command names their owner."""
-    restore = restore_command(copy.name, "" if copy.digest else owner)
+    restore = restore_command(copy.name, "" if copy.digest or alone else owner)
     return (
         f"saved copy {copy.name} may hold what the state has lost ({copy.because}). Look at it"
         f" first. `{restore}` makes it the state again; `hadelect state forget {copy.name}` on"
-        " this member deletes it and ends this warning"
+        f" {owner} deletes it and ends this warning"
     )
 
 
