@@ -140,7 +140,8 @@ def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
     leader = pool.current()
     pool.lose_live(leader)
     advice = warning(leader, "the state is missing", "state restore")
-    typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
+    answer = typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
+    assert "undoes" not in answer  # There was nothing to replace.
     pool.have_scripts(SCRIPTS)
     status_ok(pool.lab.hosts)
 

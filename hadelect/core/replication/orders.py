@@ -70,7 +70,7 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     assert asked is not None
     what = "the files here are adopted" if asked.source is None else f"{asked.source} is restored"
     words = f"{what}, as {version}: {asked.because}"
-    if event.saved:
+    if event.saved and event.saved[0].name != str(asked.source):  # Else it has replaced itself.
         undo = f"`hadelect state restore {event.saved[0].name} --reason WHY`"
         words += f"; what it replaced is saved, and {undo} undoes this"
     state.warn(Matter.OPERATOR, words, version)
