@@ -771,7 +771,7 @@ def test_restore_where_it_was_written() -> None:
     pool.tell(B, SECOND)
     pool.running.discard(A)
     pool.run()
-    assert restored(pool, A, old).startswith("no: another member leads: stop")
+    assert restored(pool, A, old).startswith("no: another member leads: type")
     pool.tell(None)
     pool.run()
     text = restored(pool, B, old)
