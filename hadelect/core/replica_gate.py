@@ -242,7 +242,7 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
         started=leading.started,
         stopped=is_stopped(rules, state, leading),
         since=state.since,
-        leaving=state.leaving is not None,
+        leaving=state.leaving is not None or state.controllee.state is ControlleeState.STOPPING,
         mark=mark,
         is_certain=is_certain,
         planned_end=planned_end,
@@ -255,8 +255,8 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     A restart at once does not count: it must not wait for a version of the last writes.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
-    backs_off = leading.permit is Permit.LAPSED
-    return (ended and (rules.paused or backs_off)) or state.gate.run is not None
+    waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
+    return (ended and waits) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:

@@ -184,6 +184,7 @@ class LeaderState:
     # `considered` is the newest version that the daemon knew of when it gave the last permit.
     considered: Version | None = None
     restarting: bool = False  # An operator asked for a restart, and none has run since.
+    stays_stopped: bool = False  # An operator has stopped the scheduler, to replace its state.
     closed: bool = False  # The supervisor has ended this leadership for good.
     higher_term: tuple[Term, int] | None = None  # A higher term, and the serial of its record.
     rival_since: Millis | None = None  # Since when another leader is heard.

@@ -240,6 +240,8 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         and (not state.writes or update.stopped > before.update.stopped)
     ):
         on_controllee_ended(state)
+    if state.role is Role.WRITING and update.leaving:
+        provenance.on_stop_begun(state)
     if wrote and not state.writes:
         words = f"takes no more versions under term {before.update.term}"
         state.tell(Matter.ROLE, words, state.version)

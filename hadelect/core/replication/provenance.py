@@ -6,6 +6,7 @@
                        │   is of its last seconds                                       │
                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
 
+Files that are missing when HAD begins to stop the scheduler go from RUNNING to REPLACED.
 Files in RUNNING, ENDED and EDITED become versions. All others are replaced by the newest version.
 A start leads to RUNNING from every phase, and another member's version to COPY.
 """
@@ -35,6 +36,12 @@ def are_ours(state: State) -> bool:
     return phase in OURS and not state.live.other_directory
 
 
+def are_remains(state: State) -> bool:
+    """Whether the live files hold only what a scheduler wrote at its end into a deleted state."""
+    record = state.provenance
+    return record.phase is Phase.REPLACED and record.gap is BreakCause.VANISHED
+
+
 def has_unsaved_writes(state: State) -> bool:
     """Whether our files have changes that are in no version, and no later leader's has come."""
     live, got, term = state.live, state.received, state.provenance.term
@@ -47,7 +54,7 @@ def complete_term(state: State) -> Term:
     """The term that we wrote last, if all of its writes are still on this machine."""
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
-    return NO_TERM if out_of_reach else record.term
+    return NO_TERM if out_of_reach or are_remains(state) else record.term
 
 
 # --- A new run ---
@@ -112,6 +119,17 @@ def on_started(state: Draft) -> None:
 def have_vanished(state: State) -> bool:
     """Return whether the files were seen missing, and were not repaired since."""
     return bool(state.live.missing) or state.provenance.phase is Phase.REPLACED
+
+
+def on_stop_begun(state: Draft) -> None:
+    """If the state is missing now, what the scheduler writes at its end does not become the state.
+
+    Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
+    scripts. A start on those files would fail every pending job.
+    """
+    record = state.provenance
+    if state.live.missing and record.gap is BreakCause.VANISHED:
+        state.provenance = Provenance(record.term, Phase.REPLACED, record.gap)
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:
