@@ -135,7 +135,7 @@ class Member:
         self.hear = self.driver.hear
         self._readiness = Readiness(self.hear)
         self._supervisor: SupervisorLink | None = None
-        self.config = prepared.config
+        config = self.config = prepared.config
         self._reloads = Reloader(self, around.read or (lambda: prepared.config))
         self._config_changed = asyncio.Event()
         self._runs_with = (Controllee(), self.config)  # A scheduler, and what it was started with.
@@ -153,7 +153,6 @@ class Member:
             )
         )
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
-        config = prepared.config
         self._file_warnings = config.warnings
         self._facts = Facts(rules, __version__, config.digest, file_of(config))
         self.watchers = Watchers(rules, self.status)

@@ -1,5 +1,6 @@
 """Invariants: what is true of a member at every moment, whatever events it received."""
 
+from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import State
 from hadelect.core.vocabulary import TERM_STRIDE, ControlleeState, Role, Rules
 
@@ -31,4 +32,4 @@ def broken(rules: Rules, state: State) -> tuple[str, ...]:
 
 def own_term(rules: Rules, state: State) -> bool:
     """Whether only this member may lead the present term."""
-    return state.term % TERM_STRIDE == rules.seat(rules.me)
+    return state.term % TERM_STRIDE == rules_in_force(rules, state).seat(rules.me)

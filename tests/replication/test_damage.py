@@ -350,3 +350,21 @@ def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
     assert [copy.name for copy in standby.store.saved_copies()] == ["1.1", "1.2"]
     assert saved_files(standby, "1.1") == before
     standby.store.close()
+
+
+@pytest.mark.parametrize(("seconds_later", "whole"), [(0, "1.1"), (60, "None")])
+def test_a_deletion_that_empties_the_state_saves_the_version_before_it(
+    target: Member, monkeypatch: pytest.MonkeyPatch, seconds_later: int, whole: str
+) -> None:
+    """The held version is from its middle. Jobs that ended a minute before are no part of it."""
+    submit(target, 40)
+    target.snap()
+    before = files_of(target)
+    remove(target, range(3))
+    assert cause(target.snap()) is None
+    shutil.rmtree(target.spool)
+    later = time.time() + seconds_later
+    monkeypatch.setattr(time, "time", lambda: later)
+    assert str(target.store.after_deletion()) == whole
+    assert concerns(target) == ({} if seconds_later else {"1.1": "alarm"})
+    assert seconds_later or saved_files(target, "1.1") == before

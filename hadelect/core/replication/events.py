@@ -267,6 +267,7 @@ class Failed:
     id: int
     failure: Failure
     because: str
+    whole: Version | None = None  # With EMPTY, this is as in `Job.whole`.
 
 
 # --- Operators ---

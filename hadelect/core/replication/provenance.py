@@ -229,7 +229,7 @@ def on_installed(state: Draft, line: Lineage) -> None:
     if state.writes:  # A repair, or the scheduler has started since.
         phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED
         state.provenance = Provenance(state.had.update.term, phase)
-    elif line != state.held or record.phase is Phase.COPY or record.phase is Phase.RUNNING:
-        state.provenance = Provenance()
+    elif line != state.held or record.phase in {Phase.COPY, Phase.RUNNING} or are_remains(state):
+        state.provenance = Provenance()  # The last writes of our own scheduler are not in it.
     else:
         state.provenance = Provenance(record.term, Phase.ENDED)

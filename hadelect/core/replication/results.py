@@ -135,6 +135,7 @@ def on_version_taken(state: Draft, line: Lineage) -> None:
 
 def hold(state: Draft, line: Lineage) -> None:
     state.held, state.torn = line, False
+    state.job = replace(state.job, whole=None)
     lines.learn_version(state, line.version)
 
 
@@ -216,6 +217,7 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
 def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
     if event.failure is Failure.EMPTY:
         state.live = replace(state.live, missing=event.because, looked=True, dirty=True)
+        state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
         after_end = LONG_AGO < state.leadership.own_end <= state.job.since

@@ -170,6 +170,8 @@ class Job:
     trouble: str = ""  # … for this reason.
     lacks_room: bool = False  # The last of them had no room to save what it replaces.
     saved_at: tuple[Millis, ...] = ()  # When the last few installations saved something.
+    # `whole` is the last version before a deletion, if the held one was taken in the middle of it.
+    whole: Version | None = None
 
 
 @frozen_struct

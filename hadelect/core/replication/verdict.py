@@ -143,7 +143,8 @@ def way_out(state: State) -> str:
 def how_to_go_on(state: State) -> str:
     """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
     if state.live.missing and state.role is Role.WRITING:
-        return f"; `hadelect state restore {state.version} --reason WHY` brings it back"
+        whole = state.job.whole or state.version
+        return f"; `hadelect state restore {whole} --reason WHY` brings it back"
     if state.live.missing:
         return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
     if state.torn and must_repair(state):

@@ -34,7 +34,7 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Lineage, Replica, continued
+from hadelect.core.versions import Lineage, Replica, Version, continued
 from hadelect.core.vocabulary import Millis, Term, public_name
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import (
@@ -451,10 +451,19 @@ class FileWork:
             if isinstance(error, ParentReplacedError):
                 self._tools.restart()
             result = failure.value
-            return Failed(effect.id, failure, str(error))
+            whole = await self._whole_version() if failure is Failure.EMPTY else None
+            return Failed(effect.id, failure, str(error), whole)
         finally:
             seconds = asyncio.get_running_loop().time() - began
             self._tools.metrics.worked(work, result, seconds)
+
+    async def _whole_version(self) -> Version | None:
+        """Return the version to restore if the held one lacks what a deletion took first."""
+        try:
+            return await self._tools.worker.do(self._tools.store.after_deletion)
+        except StoreError as error:
+            self._tools.warn(str(error))
+            return None
 
     def _work(self, effect: effects.Work) -> Awaitable[Event]:
         match effect:

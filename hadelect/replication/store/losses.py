@@ -1,6 +1,8 @@
 """Measures what a new version lacks. core/replication/accidents.py judges the result."""
 
 import contextlib
+import itertools
+import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator
@@ -22,6 +24,7 @@ from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 SECOND_NS = 1_000_000_000
 COMPRESSED = (b".gz", b".bz2", b".xz", b".zst", b".lz4")
+SAME_DELETION_SECONDS = 5.0  # A deletion that goes on is seen again within this time.
 MOST_COMPARED = 20  # So many files with a longer name are compared with one that has shrunk.
 
 
@@ -51,6 +54,20 @@ def fullest_recent(parts: StoreParts) -> VersionRow:
         return version.entries - len(_emptied(parts, recent[-1].id, version.id))
 
     return max(recent, key=intact)
+
+
+def before_deletion(parts: StoreParts) -> VersionRow | None:
+    """Return the last version before the deletion that has just emptied the state.
+
+    Return None if that is the held version. A version counts as one from the middle of the deletion
+    if it has fewer entries than the one before, and the deletion went on right after it.
+    """
+    recent, went_on_at, whole = recent_versions(parts), time.time(), None
+    for later, earlier in itertools.pairwise(recent):
+        if later.entries >= earlier.entries or went_on_at - later.taken_at > SAME_DELETION_SECONDS:
+            break
+        whole, went_on_at = earlier, later.taken_at
+    return whole
 
 
 def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, bytes, int]]:

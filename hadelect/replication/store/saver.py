@@ -9,12 +9,12 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import accidents, saving
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import Series
-from hadelect.core.versions import BreakCause, Lineage, as_break, break_after, continues
+from hadelect.core.versions import BreakCause, Lineage, Version, as_break, break_after, continues
 from hadelect.replication.files.catalog import NOTHING, Draft, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.files.manifest import Kind
 from hadelect.replication.store import damage, late_writes
-from hadelect.replication.store.losses import Inodes, LossFinder, fullest_recent
+from hadelect.replication.store.losses import Inodes, LossFinder, before_deletion, fullest_recent
 from hadelect.replication.store.saved_copies import (
     PREFIXES,
     SavedCopy,
@@ -127,6 +127,18 @@ class Saver:
         if cause is None and accidents.is_mass_deletion(losses.entries, losses.gone):
             self._precaution(fullest_recent(self._parts), saving.DRAINED)
         return cause
+
+    def after_deletion(self) -> Version | None:
+        """Save the last whole version if the held one is from the middle of a deletion; return it.
+
+        The live files are empty now, so no new version would raise the alarm.
+        """
+        whole = before_deletion(self._parts)
+        if whole is None:
+            return None
+        with contextlib.suppress(NoRoomToSaveError, OSError), self.piece_of_work(waived=False):
+            self.version(whole, saving.before_break(BreakCause.VANISHED), BreakCause.VANISHED)
+        return whole.line.version
 
     def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
         """Return whether the last break was a deletion, and its alarm has all that is lost now.

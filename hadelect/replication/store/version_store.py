@@ -396,6 +396,11 @@ class Store:
             name = partial(self._saver.before_version, line_of=line_of, gap=gap)
             return self._take(Order(name, exact, accept_empty))
 
+    def after_deletion(self) -> Version | None:
+        """Call it after EmptyStateError. See Saver.after_deletion()."""
+        with store_errors("the last version before the deletion"):
+            return self._saver.after_deletion()
+
     def _refuse_unused_directory(self) -> None:
         """A disk that is mounted under the scheduler is not the state until that writes to it."""
         held = self._parts.catalog.version(self._parts.catalog.live_number)

@@ -298,3 +298,14 @@ def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
     pool.start(A)
     pool.wait(6_000)
     assert sorted(pool.saved(A)) == [([1, 2], ALARM), ([1, 2, 3], ALARM)]
+
+
+def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
+    """The held one was taken while `rm -rf` ran."""
+    pool = leading()
+    leader, whole = pool.daemons[A], pool.disks[A].held.version
+    pool.write(A, 2)
+    leader.lose_live()
+    leader.feed(events.Failed(leader.work.pop().id, events.Failure.EMPTY, "gone", whole))
+    pool.wait(5_000)
+    assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem
