@@ -3,8 +3,8 @@
 1. If a replication daemon says that its flush is done, the successor has the last writes.
 2. If a scheduler ended by a planned stop and a later one starts without its last writes, these
    writes end up in a saved copy with an alarm, however few seconds they cover. They may stay in the
-   old leader's files until then. They are not owed if an operator replaced them, or if the disk
-   that had them was lost.
+   old leader's files until then, also on a disk that is no longer mounted. They are not owed if an
+   operator replaced them, or if the disk that had them was lost.
 """
 
 from typing import TYPE_CHECKING
@@ -95,7 +95,8 @@ class RefereeOfMoves:
 
     def _still_has(self, leadership: Leadership) -> bool:
         store, last = self._pool.stores[leadership.name], leadership.content
-        return any(self._contents.contains(one, last) for one in (store.live, store.content))
+        own = (store.live, store.content, store.unmounted)
+        return any(self._contents.contains(one, last) for one in own)
 
     def _check_alarm(self, leadership: Leadership) -> None:
         contains, last = self._contents.contains, leadership.content

@@ -309,6 +309,11 @@ class ReplicaStore:
         """By whoever."""
         self.live, self.changed_at = content, self._machine.world.now
 
+    @property
+    def unmounted(self) -> Content:
+        """Return what the files on the disk hold that is not mounted now."""
+        return self._unmounted[0]
+
     def swap(self) -> None:
         """The other disk is at the place of the state."""
         mounted = (self.live, self.shadow, self.changed_at)
