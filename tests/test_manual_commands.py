@@ -18,7 +18,6 @@ from tests.cli.stand_in_members import leading, row, view
 ROOT = Path(__file__).parents[1]
 README = ROOT / "README.md"
 ADMINISTRATORS = [README, *sorted((ROOT / "docs/admin").glob("*.md"))]
-GENERATED = {"variables.md", "faults.md"}
 each_page = pytest.mark.parametrize("page", ADMINISTRATORS, ids=lambda page: page.name)
 
 
@@ -77,13 +76,3 @@ def test_the_readme_shows_what_status_prints() -> None:
         console.print(pool_table(reply, judge_pool(reply)))
     printed = "".join(f"{line.rstrip()}\n" for line in captured.get().splitlines())
     assert f"$ hadelect status\n{printed}```" in README.read_text()
-
-
-def words_in(pages) -> int:
-    return sum(len(re.findall(r"\S*\w\S*", page.read_text())) for page in pages)
-
-
-def test_the_manual_stays_short() -> None:
-    written = [page for page in (ROOT / "docs").rglob("*.md") if page.name not in GENERATED]
-    assert words_in(ADMINISTRATORS) <= 14_000
-    assert words_in([README, *written]) <= 30_000

@@ -10,6 +10,8 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 
+MOUNTINFO = Path("/proc/self/mountinfo")
+
 
 @frozen_struct
 class Mount:
@@ -24,8 +26,9 @@ class Mount:
 
 def mounts(pid: int | None = None) -> tuple[Mount, ...]:
     """Those of that process, or our own. The oldest is first; there are none without /proc."""
+    table = Path(f"/proc/{pid}/mountinfo") if pid else MOUNTINFO
     try:
-        return _parsed_table(Path(f"/proc/{pid or 'self'}/mountinfo").read_bytes())
+        return _parsed_table(table.read_bytes())
     except OSError:
         return ()
 

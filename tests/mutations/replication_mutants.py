@@ -335,8 +335,8 @@ REPLICATION = (
     Mutant(
         "the start after a pause asks nobody",
         "core/controllee.py",
-        "replace(state.leading, permit=Permit.NONE), state.now\n",
-        "state.leading, state.now\n",
+        "permit=Permit.NONE, stays_stopped=False",
+        "stays_stopped=False",
         "a backup that was copied in passes for the scheduler's writes, and nothing is saved",
         test("core/test_replica_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
     ),
@@ -454,7 +454,7 @@ REPLICATION = (
     Mutant(
         "a crash image wins over a whole version",
         "core/replication/provenance.py",
-        "    if not (written_after or decided):\n",
+        "    if beyond_ms <= 0 and not decided:\n",
         "    if False:\n",
         "empty files of a power cut replace whole ones",
         test(
@@ -465,7 +465,7 @@ REPLICATION = (
     Mutant(
         "an old version wins over a crash image",
         "core/replication/provenance.py",
-        "    if not (written_after or decided):\n",
+        "    if beyond_ms <= 0 and not decided:\n",
         "    if not decided:\n",
         "all writes since an old version become a quiet leftover",
         test(

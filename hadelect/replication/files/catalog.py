@@ -589,7 +589,7 @@ class Draft:
         self.db = catalog.db
         self.buckets = bytearray(catalog.head_buckets())
         self._head = catalog.head()
-        self.entries, self._size = catalog.head_totals()
+        self.entries, self.size = catalog.head_totals()
         self.number = catalog.new()
         self._touched: set[int] = set()
         self._cached_key: tuple[int, bytes] | None = None
@@ -631,7 +631,7 @@ class Draft:
         self._touched.add(bucket)
         self._cached_key = None
         self.entries += 1
-        self._size += change.size
+        self.size += change.size
         self.db.execute(
             "INSERT INTO entries(root, path, parent, kind, mode, uid, gid, size, mtime_ns, target,"
             "bucket, digest, file, born, sign0, sign1) "
@@ -670,7 +670,7 @@ class Draft:
         self._touched.add(bucket_of(row.root, row.path))
         self._cached_key = None
         self.entries -= 1
-        self._size -= row.size
+        self.size -= row.size
         if row.born == self.number:
             self.db.execute("DELETE FROM entries WHERE id = ?", (row.id,))
         else:
@@ -761,7 +761,7 @@ class Draft:
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"
         self.db.execute(query, (bytes(self.buckets), self.number))
-        self.catalog.set_line(self.number, line, self.entries, self._size)
+        self.catalog.set_line(self.number, line, self.entries, self.size)
 
 
 class FileDraft:

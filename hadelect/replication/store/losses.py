@@ -95,8 +95,9 @@ class Inodes:
         self._parts = parts
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
-    def note(self, draft: Draft, least: int) -> None:
-        """Remember the changed files of a draft that have at least so many bytes."""
+    def note(self, draft: Draft) -> None:
+        """Remember the changed files of a draft that have a notable share of its bytes."""
+        least = int(NOTABLE_SHARE * draft.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
         for root, path in draft.db.execute(query, (draft.number, least)).fetchall():
             self._known.append(((draft.number, root, path), self._now(root, path)))
@@ -123,7 +124,6 @@ class LossFinder:
         self._recent = recent_versions(parts)
         self._held = self._recent[0]
         self._notable = int(NOTABLE_SHARE * self._held.size)
-        inodes.note(draft, self._notable)
 
     def losses(self) -> Losses:
         largest = max(self._recent, key=lambda version: version.entries)

@@ -75,6 +75,7 @@ class Saver:
     def before_version(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
         """Save what a stable draft does not continue, and return the draft's line."""
         line, held = line_of(draft.digest()), self._held()
+        self._inodes.note(draft)
         if held is None or held.line.version.digest == line.version.digest:
             return as_break(line, gap if gap is BreakCause.ADOPTED else None)
         if gap in {None, BreakCause.UNWATCHED}:

@@ -43,7 +43,7 @@ def test_a_successor_starts_on_the_last_version_and_the_flush_says_so() -> None:
     assert flushed
     assert not flushed.ok
     pool.end()
-    assert pool.daemons[A].state.terms.highest_foreign == FIRST
+    assert pool.daemons[A].announced[-1].advert.wrote == 0
     pool.lead(B, SECOND)
     pool.wait(11_000)
     assert pool.live(A) == pool.live(B) == [1]
