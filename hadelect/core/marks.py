@@ -1,4 +1,4 @@
-"""The state mark: the voters remember that the pool has a state, and who last ran on it.
+"""With the state mark, the voters remember that the pool has a state, and who last ran on it.
 
 1. A leader writes a mark with its term and the id of its state before it starts the scheduler. The
    mark travels in its Alives, and every follower stores it.
@@ -121,7 +121,11 @@ def is_stored(rules: Rules, state: State) -> bool:
 
 
 def has_stored(standing: PeerState | None, mark: StateMark | None) -> bool:
-    """A voter of an earlier release stores no marks, so the start does not wait for it."""
+    """Return whether that voter has the mark on disk.
+
+    A voter of an earlier release stores no marks. It counts as if it had, so that the start does
+    not wait for it.
+    """
     if standing is None:
         return False
     return standing.mark is None or (standing.mark == mark and standing.mark_is_stored)

@@ -1,4 +1,4 @@
-"""What a leader waits for when daemons around it are stopped, and when it must not wait.
+"""These rules say what a leader waits for when daemons are stopped, and when it must not wait.
 
 Administrators stop and restart the daemons in every order, and on all members at once. So a daemon
 that is away now may be back in a moment, or may stay away. The functions here only read.

@@ -200,7 +200,7 @@ def awaited(rules: Rules, state: State, mine: Replica) -> tuple[Version, Name | 
 
 
 def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
-    """The peers that we reach, with their reports about their copies."""
+    """Yield each peer that we reach, together with its report about its copy."""
     for peer in state.peers:
         copy = reported_copy(peer)
         if copy is not None and reaches(rules, peer, state.now):
@@ -208,7 +208,7 @@ def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
 
 
 def newest_heard(state: State) -> Version | None:
-    """The version that the replication daemon should know before it calls ours the newest.
+    """Return the version that the replication daemon must know of before it calls ours the newest.
 
     The last report of a peer that is gone counts, too: our daemon may never have received it.
     """
@@ -250,7 +250,9 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
-    """Whether the scheduler has ended, and waits: in a pause, in a backoff, or for its state.
+    """Return whether the scheduler has ended and waits.
+
+    It may wait in a pause, in a backoff, for a restore, or for its state.
 
     A restart at once does not count: it must not wait for a version of the last writes.
     """
@@ -260,8 +262,9 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:
-    """Mode majority: whether a silent leader may go on without us, because we reach too few voters
-    and it needs none of us.
+    """Return whether a silent leader may go on without us, in mode majority.
+
+    That is so if we reach too few voters, and the other voters are enough for its majority.
     """
     others = [name for name in rules.electorates[0] if name != rules.me]
     elsewhere = len(others) >= rules.majority
@@ -272,9 +275,11 @@ def may_lead_on(rules: Rules, state: State) -> bool:
 
 
 def writes_under(rules: Rules, state: State) -> Term:
-    """The term for a leader's versions: not below any known one, so that they count as the newest.
+    """Return the term that a leader's versions carry.
 
-    Mode majority: the member with authority leads last, even if its term is lower than an earlier
+    It is not below any known term, so that these versions count as the newest.
+
+    In mode majority, the member with authority leads last, even if its term is below an earlier
     one. That happens when members lost their records. The fencing token stays the term that was
     voted for. (In mode none the leadership itself gets a higher term.)
     """
@@ -290,7 +295,7 @@ def writes_under(rules: Rules, state: State) -> Term:
 
 
 def owes_flush(state: State, leading: LeaderState) -> bool:
-    """Whether something ran in this leadership and its last state was not requested yet."""
+    """Return whether a scheduler was started in this leadership, and no Flush was requested yet."""
     return state.replica is not None and leading.started and not state.gate.flushed
 
 
@@ -310,12 +315,15 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def is_current(rules: Rules, state: State) -> bool:
-    """Whether our copy is good enough to ask for the leadership."""
+    """Return whether our copy is good enough to ask for the leadership."""
     return state.replica is None or not too_old(rules, state, state.replica)
 
 
 def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
-    """Whether a copy would delay (or spoil) a planned move. If nobody has a copy, none would."""
+    """Return whether a copy would delay or spoil a planned move.
+
+    A missing copy does so only if some member has a copy.
+    """
     if state.replica is None or copy is None:
         return False
     if copy.version is None:
@@ -325,8 +333,9 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:
-    """Why the replication daemons of that member and ours cannot talk, as either of them says;
-    empty = they can. Members of earlier releases do not report this.
+    """Return why the replication daemons of that member and ours cannot talk, or "" if they can.
+
+    The word of either daemon is enough. Members of earlier releases do not report this.
     """
     if state.replica is None or name is None:
         return ""
@@ -336,8 +345,10 @@ def no_link(rules: Rules, state: State, name: Name | None) -> str:
 
 
 def successor(rules: Rules, state: State) -> Name | None:
-    """The member to resign to: the first in turn that can get our last changes and whose copy is
-    not too old; otherwise the first in turn.
+    """Return the member to resign to.
+
+    That is the first in turn that can get our last changes and whose copy is not too old. If there
+    is no such member, it is the first in turn.
     """
     fresh = (
         peer
@@ -349,7 +360,9 @@ def successor(rules: Rules, state: State) -> Name | None:
 
 
 def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
-    """A member that could start when we cannot: no peer that we reach has a newer copy.
+    """Return a member that could start when we cannot, or None.
+
+    Neither we nor a peer that we reach may have a newer copy than that member.
 
     A daemon that has heard of our leadership no longer says "ready", since we might have written.
     So it is enough that we have a problem and that member has none.
@@ -369,7 +382,7 @@ def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
 
 
 def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Why a planned move would lose changes or delay the start; empty = it would not."""
+    """Return why a planned move would lose changes or delay the start, or "" if it would not."""
     mine = state.replica
     if mine is None:
         return ""
@@ -391,8 +404,9 @@ def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
-    """Whether a planned move fails now only for want of a replication daemon: a restarted one is
-    back in a moment.
+    """Return whether a planned move may fail now only because a replication daemon is away.
+
+    A daemon that is restarted is back in a moment.
     """
     mine, to = state.replica, to or successor(rules, state)
     if mine is None or state.leading is None or to not in rules.peers:
@@ -403,7 +417,7 @@ def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
 
 
 def at_risk(rules: Rules, state: State, to: Name | None) -> str:
-    """The changes that may be lost if our last ones reach nobody, in words."""
+    """Return in words what may be lost if our last changes reach nobody."""
     theirs = copy_of(state, state.peer(to), state.now) if to is not None else None
     if theirs is None or theirs.version is None:
         return f"what {rules.identity.controllee} wrote last may be lost"
@@ -411,7 +425,7 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def age(copy: Replica) -> str:
-    """A copy's age in words, like `7.42, 3.1 s behind`."""
+    """Return a copy's age in words, like `7.42, 3.1 s behind`."""
     if copy.version is None:
         return "none"
     return f"{copy.version}, {lag_in_words(seconds(copy.lag_ms))}"

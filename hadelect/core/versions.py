@@ -1,4 +1,4 @@
-"""Versions of the scheduler's state, and whether one contains another.
+"""This file defines versions of the scheduler's state, and whether one contains another.
 
 1. Only the leader of a term writes its versions, one after the other: they form one line.
 2. The first version of a term names the versions that it was made from (`ends`). So a line
@@ -21,23 +21,25 @@ from typing import NamedTuple
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
-ENDS_KEPT = 64  # Earlier terms that a line names; older ones count as not contained.
+ENDS_KEPT = 64  # A line names so many earlier terms. Older ones count as not contained.
 
 
 @frozen_struct
 class Version:
-    """The whole set of files, as the leader of `term` saved it; `sequence` counts from 1.
+    """A version is the whole set of files, as the leader of `term` saved it.
+
+    `sequence` counts from 1.
 
     Versions are ordered only by `place`. Two of them with one place and two digests are a conflict.
     """
 
     term: Term
     sequence: int
-    digest: str  # Of the whole set; hex.
+    digest: str  # `digest` is the digest of the whole set, in hexadecimal.
 
     @property
     def place(self) -> tuple[int, int]:
-        """The order of versions."""
+        """Return the key by which versions are ordered."""
         return self.term, self.sequence
 
     def __str__(self) -> str:
@@ -45,20 +47,24 @@ class Version:
 
 
 class TermEnd(NamedTuple):
-    """The last version of an earlier term that a line contains, and the store that wrote it."""
+    """This names the last version of an earlier term in a line, and the store that wrote it."""
 
     term: Term
     sequence: int
-    store: int = 0  # 0 = an earlier release did not say; it matches any store.
+    store: int = 0  # `store` is 0 if an earlier release did not say. Then it matches any store.
 
 
 class BreakCause(Enum):
-    """Why a version does not continue the one before it. The values are stored and sent."""
+    """A cause says why a version does not continue the one before it.
 
-    RESTORED = "restored"  # By `hadelect state restore`.
-    ADOPTED = "adopted"  # By `hadelect state adopt`.
-    EMPTY_START = "empty-start"  # By `hadelect state accept --accept-empty-state`.
-    UNWATCHED = "unwatched"  # Probably the scheduler's last writes, but nobody saw them made.
+    The values are stored and sent.
+    """
+
+    RESTORED = "restored"  # An operator ran `hadelect state restore`.
+    ADOPTED = "adopted"  # An operator ran `hadelect state adopt`.
+    EMPTY_START = "empty-start"  # An operator ran `hadelect state accept --accept-empty-state`.
+    # The changes are probably the scheduler's last writes, but nobody saw them made.
+    UNWATCHED = "unwatched"
     EDITED = "edited"  # The files changed while no scheduler ran.
     VANISHED = "vanished"  # All files or nearly all were deleted.
     ROLLED_BACK = "rolled-back"  # Files were replaced by older ones.
@@ -86,12 +92,12 @@ class Break:
 
 @frozen_struct
 class Origin:
-    """Which state a line of versions belongs to.
+    """An origin says which state a line of versions belongs to.
 
     A state gets a random id when it is created, adopted or restored, and its versions inherit it.
     """
 
-    state_id: str  # It is empty only in a request for a new id (`continued`).
+    state_id: str  # `state_id` is empty only in a request for a new id (`continued`).
     # `replaces` is the last leadership that was known when an operator adopted or restored this
     # state. He has not chosen it over what a later leader wrote.
     replaces: Term = NO_TERM
@@ -99,11 +105,12 @@ class Origin:
 
 @frozen_struct
 class StateMark:
-    """The record of a start: a scheduler of `term` may run on the state with this id (marks.py)."""
+    """A mark records that a scheduler of `term` may run on the state with this id (marks.py)."""
 
     term: Term
-    number: int = 0  # It counts how often an operator has replaced the state in this term.
-    state_id: str = ""  # It is empty if the leader did not say; then it matches every state.
+    number: int = 0  # `number` counts how often an operator has replaced the state in this term.
+    # `state_id` is empty if the leader did not say. Then the mark matches every state.
+    state_id: str = ""
 
     @property
     def place(self) -> tuple[int, int]:
@@ -117,55 +124,67 @@ STATE_ID_DIGITS = 16
 
 @frozen_struct
 class Lineage:
-    """A version and its origin: the last version of every earlier term, oldest first."""
+    """A lineage is a version with its ancestry.
+
+    `ends` has the last version of every earlier term, oldest first.
+    """
 
     version: Version
     ends: tuple[TermEnd, ...] = ()
-    store: int = 0  # The store that wrote this version; as in End.
-    last_break: Break | None = None  # Earlier releases neither send nor keep it.
-    origin: Origin | None = None  # Earlier releases neither send nor keep it.
+    store: int = 0  # `store` is the store that wrote this version, as in TermEnd.
+    last_break: Break | None = None  # Earlier releases neither send nor keep `last_break`.
+    origin: Origin | None = None  # Earlier releases neither send nor keep `origin`.
 
     @property
     def end(self) -> TermEnd:
-        """The entry for this version in a later line."""
+        """Return the entry that stands for this version in a later line."""
         return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
 @frozen_struct
 class Replica:
-    """A member's report about its copy of the state: to peers and in status."""
+    """This is a member's report about its copy of the state. Peers and `status` get it."""
 
-    version: Version | None = None  # Installed; on a leader the last saved. None = never any.
-    known: Version | None = None  # The newest that it ever heard of (on disk).
-    ready: bool = False  # As far as it knows, a scheduler could start on the live files now.
-    lag_ms: Millis = Millis(0)  # The age of its state: what a take-over now could lose.
-    problem: str = ""  # Why no scheduler should start here; "" = it may.
-    led: Term = NO_TERM  # The last leadership that HAD had reported to the daemon by then.
-    # Members whose replication daemons this one cannot talk to, and why. Earlier releases do not
-    # report this.
+    # `version` is the installed version, or on a leader the last one taken. It is None if the
+    # member never had one.
+    version: Version | None = None
+    # `known` is the newest version that the member ever heard of. It is kept on disk.
+    known: Version | None = None
+    # `ready` means that a scheduler could start on the live files now, as far as the member knows.
+    ready: bool = False
+    # `lag_ms` is the age of the copy: a take-over now could lose so much.
+    lag_ms: Millis = Millis(0)
+    # `problem` says why no scheduler should start here. It is "" if one may start.
+    problem: str = ""
+    led: Term = NO_TERM  # `led` is the last leadership that HAD had reported to the daemon by then.
+    # `unreachable` names the members whose replication daemons this one cannot talk to, and why.
+    # Earlier releases do not report this.
     unreachable: tuple[tuple[Name, str], ...] = ()
-    # What an operator must look at, each with its remedy. The pool is not OK while there is one,
-    # but unlike a problem it keeps no scheduler from starting.
+    # `warnings` say what an operator must look at, each with its remedy. The pool is not OK while
+    # there is a warning. Unlike a problem, a warning keeps no scheduler from starting.
     warnings: tuple[str, ...] = ()
-    fetched_percent: int | None = None  # Of a version that takes long to come; only to be shown.
-    # A leadership above all that HAD knows, because of which the copy counts as too old. The
-    # members may have lost their records: then the next versions must get a higher term.
+    # `fetched_percent` says how much of a slow transfer is done. It is only shown to people.
+    fetched_percent: int | None = None
+    # `forgotten_term` is a leadership above all that HAD knows, because of which the copy counts as
+    # too old. The members may have lost their records. Then the next versions must get a higher
+    # term.
     forgotten_term: Term = NO_TERM
     # `hindrance` is the warning that makes a planned move from or to this member unsafe. Such a
     # move needs --force. The member stands last in an election, but leads if nobody else can.
     hindrance: str = ""
-    state_id: str = ""  # It is the id of the installed version's state. Only our own HAD needs it.
+    # `state_id` is the id of the installed version's state. Only our own HAD needs it.
+    state_id: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:
-    """Whether `one` is later in the pool's order, even after a fork; None is the oldest."""
+    """Return whether `one` is later in the pool's order, even after a fork. None is the oldest."""
     if one is None:
         return False
     return other is None or one.place > other.place
 
 
 def newest(versions: Iterable[Version | None]) -> Version | None:
-    """The last of these in the pool's order; None if there is none."""
+    """Return the last of these versions in the pool's order, or None if there is none."""
     found: Version | None = None
     for version in versions:
         if newer(version, found):
@@ -174,7 +193,9 @@ def newest(versions: Iterable[Version | None]) -> Version | None:
 
 
 def contains(line: Lineage | None, older: Lineage | None) -> bool:
-    """Whether everything in `older` is in this line: it is the same version or an ancestor.
+    """Return whether `older` is the same version as `line`, or one of its ancestors.
+
+    Then everything in `older` is in this line.
 
     None (no state) is contained in every line. Two versions at one place need equal digests.
     """
@@ -188,7 +209,7 @@ def contains(line: Lineage | None, older: Lineage | None) -> bool:
 
 
 def break_after(line: Lineage, older: Lineage) -> BreakCause | None:
-    """The cause of the line's last break, unless `older` has that break behind it, too."""
+    """Return the cause of the line's last break, unless `older` has that break behind it, too."""
     last = line.last_break
     if last is None or last == older.last_break:
         return None
@@ -199,18 +220,24 @@ def break_after(line: Lineage, older: Lineage) -> BreakCause | None:
 
 
 def continues(line: Lineage, older: Lineage | None) -> bool:
-    """Whether schedulers alone have made `line` of `older`, so that replacing it loses nothing."""
+    """Return whether only schedulers have made `line` out of `older`.
+
+    Then replacing `older` loses nothing.
+    """
     return older is None or (contains(line, older) and break_after(line, older) is None)
 
 
 def within(one: TermEnd, end: TermEnd) -> bool:
-    """Whether `one` lies on the way to `end`."""
+    """Return whether `one` is `end`, or an earlier version of the same term and store."""
     alike = one.store == end.store or 0 in {one.store, end.store}
     return alike and one.term == end.term and one.sequence <= end.sequence
 
 
 def conflicting(one: Version | None, other: Version | None) -> bool:
-    """Whether two contents have one place. This happens only if a store was lost or manipulated."""
+    """Return whether two different contents have the same place.
+
+    This happens only if a store was lost or manipulated.
+    """
     if one is None or other is None:
         return False
     return one.place == other.place and one.digest != other.digest
@@ -255,7 +282,10 @@ def continued(
 
 
 def as_break(line: Lineage, cause: BreakCause | None) -> Lineage:
-    """The same version, marked as one that does not continue the one before; unchanged for None."""
+    """Return the same version, marked as one that does not continue the one before.
+
+    If `cause` is None, return the line unchanged.
+    """
     if cause is None:
         return line
     return replace(line, last_break=Break(line.version.term, line.version.sequence, cause))

@@ -1,17 +1,21 @@
-"""The referees: they see everything at once, as nobody in the pool can, and judge by the design.
+"""The referees see everything at once, as nobody in the pool can, and judge by the design.
 
-Safety is judged at every change of a tree, a role or a disk:
-1. Modes majority and lock: never two trees at one instant, whatever machine or life they are of.
+A tree is the process tree of one scheduler. Safety is judged whenever a tree, a role or a disk
+changes:
+1. In modes majority and lock, two trees never run at one instant, on whatever machine and in
+   whatever life of a daemon they were started.
    A tree in state D that has had its SIGKILL no longer counts.
-2. Mode none: two trees only while their machines are parted, and `resolve_ms` longer; if only
-   their own link is cut and others hear both, `resolve_ms` in all (partings.py).
-3. Never two leaderships of one term; a term's remainder names its leader; no vote given twice.
+2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. If
+   only their own link is cut and others hear both, they get `resolve_ms` in all (partings.py).
+3. No term has two leaderships. A term's remainder names its leader. No vote is given twice.
    Only a pool that has lost every trace of a term may use it again, as a new pool would.
-4. Modes majority and lock: a fencing token is never lower than the one before it, unless a disk or
-   the lock has lost its records since the votes for that one were given. The report counts these.
-5. Never a tree without authority: it runs for a term that won, and not beyond its deadline.
-6. A secret is revealed, and a direct Resign said, only when nothing is left of that tree.
-Stability: after `settle`, no leader changes and no tree ends unless the ledger names a cause.
+4. In modes majority and lock, a fencing token is never lower than the one before it. The exception
+   is a disk or a lock that has lost its records since the votes for the earlier token were given.
+   The report counts these exceptions.
+5. No tree runs without authority: it runs for a term that won, and not beyond its deadline.
+6. A secret is revealed, and a direct Resign is sent, only when nothing is left of that tree.
+Stability is judged after `settle`: no leader changes and no tree ends unless the ledger names a
+cause.
 Three limits that the manual states are exceptions to 1 and 2; they are counted (limits.py).
 """
 
@@ -47,28 +51,39 @@ class BrokenPromise(Exception):
 class Referees:
     def __init__(self, world: "World", pool: tuple[Rules, ...]) -> None:
         self.world = world
-        self.slowest = rules = max(pool, key=_slowness)  # Of all that ever ran: it sets the bounds.
+        # `slowest` are the rules with the longest lease of all that ever ran. They set the bounds.
+        self.slowest = rules = max(pool, key=_slowness)
         self.majority = rules.counts_votes
         self.causes = Causes(world, bound_ms(rules, world.faults))
-        self.running: list[Init] = []  # Trees that count.
-        self._forgot_at: dict[Name, int] = {}  # A disk, or the lock, last lost its records then.
-        self.vouched = False  # An operator said that members are gone for good.
-        self.settled = False  # From now on stability is judged.
+        self.running: list[Init] = []  # `running` has the trees that count as running.
+        # `_forgot_at` says when each disk, or the lock, last lost its records.
+        self._forgot_at: dict[Name, int] = {}
+        # `vouched` means that an operator said that members are gone for good.
+        self.vouched = False
+        self.settled = False  # Stability is judged once `settled` is True.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
         self._led: dict[Term, list[Name]] = {}
-        self._forgotten: set[Term] = set()  # At some time no disk and no daemon knew so high a one.
-        self._won_by: dict[Term, Rules] = {}  # The rules by which the votes were counted.
+        # `_forgotten` has the terms that were, at some time, higher than any that a disk or a
+        # daemon knew.
+        self._forgotten: set[Term] = set()
+        # `_won_by` has the rules by which the votes of each term were counted.
+        self._won_by: dict[Term, Rules] = {}
         self._votes: dict[Term, dict[Name, Name]] = {}
-        self._voted_at: dict[tuple[Term, Name], int] = {}  # The name is the voter's.
+        # `_voted_at` says when a vote was given. The name in its key is the voter's.
+        self._voted_at: dict[tuple[Term, Name], int] = {}
         self._token = Term(0)
-        self._configs: dict[Name, PoolConfig | None] = {}  # On the disks.
+        # `_configs` has the configuration on each disk.
+        self._configs: dict[Name, PoolConfig | None] = {}
         self.partings = Partings(world)
         self.limits = Limits(world)
         self._looks_at = -1
 
     def rules_changed(self, rules: Rules) -> None:
-        """A member goes by another timing from now on; what the old one promised may still hold."""
+        """Widen the bounds for a member's new timing.
+
+        Promises under the old timing may still hold.
+        """
         self.slowest = max(self.slowest, rules, key=_slowness)
         faults = self.world.faults
         self.causes.window_ms = max(self.causes.window_ms, bound_ms(self.slowest, faults))
@@ -98,7 +113,7 @@ class Referees:
         self._check_token(init)
 
     def tree_killed(self, init: "Init") -> None:
-        """SIGKILL was sent; a tree that hangs in the kernel counts no longer."""
+        """Note that SIGKILL was sent. A tree that then hangs in the kernel no longer counts."""
         if init.machine.stuck_until > self.world.now:
             self._ended(init)
 
@@ -131,7 +146,10 @@ class Referees:
         return bool(forgot)
 
     def _check_won(self, init: "Init") -> None:
-        """That member led this term, and (majority) the votes for it are on enough disks."""
+        """Check that this member led the tree's term.
+
+        In modes majority and lock, also check that the votes for that term are on enough disks.
+        """
         if init.name not in self._led.get(init.term, []):
             self.broken(f"{init.name} starts term {init.term}, which it never led")
         if self.majority:
@@ -140,7 +158,11 @@ class Referees:
                 self.broken(f"term {init.term} runs with the votes of {voters} only")
 
     def _check_deadline(self, init: "Init") -> None:
-        """Authority lasts a margin longer than the latest deadline asked for."""
+        """Check that the tree has not outlived its authority.
+
+        A frozen init gets the margin beyond the latest deadline that was asked for. Any other init
+        gets KILL_SLACK_MS.
+        """
         now = self.world.now
         just_went_on = now - init.went_on_at <= KILL_SLACK_MS
         frozen = init.stopped or (init.went_on_at >= 0 and just_went_on)
@@ -149,7 +171,7 @@ class Referees:
             self.broken(f"the tree of {init.name}, term {init.term}, outlives its authority")
 
     def _two(self) -> None:
-        """Two trees at this instant."""
+        """Judge an instant at which two trees run."""
         if self.majority:
             for tree in self.running:
                 owner = tree.owner
@@ -220,7 +242,7 @@ class Referees:
             self._voted_at.setdefault((claim.term, LOCK), self.world.now)
 
     def lock_restored(self) -> None:
-        """The lock has forgotten terms, as a voter's disk may."""
+        """Note that the lock has forgotten terms, as a voter's disk may."""
         self._forgot_at[LOCK] = self.world.now
         self.causes.note("the lock is restored")
         self.limits.forgets_hold(LOCK)
@@ -228,7 +250,7 @@ class Referees:
             self.world.replicas.referees.evidence.lock_replaced()
 
     def forgot(self, name: Name, backup: Record | None) -> None:
-        """Its disk is empty, or a backup."""
+        """Note that this member's disk is empty now, or was replaced by a backup."""
         self.limits.disk_replaced(name, backup, self._configs.values())
         self._configs[name], self._forgot_at[name] = None, self.world.now
         if self.world.replicas is not None:
@@ -238,7 +260,7 @@ class Referees:
             self._forgotten.update(term for term in self._led if term > remembered)
 
     def _check_lists(self) -> None:
-        """Of the configurations on the disks, no two may elect leaders without a common voter."""
+        """Check that no two stored configurations could elect leaders without a common voter."""
         if self.vouched:
             return
         known = {config.id: config for config in self._configs.values() if config}
@@ -250,7 +272,10 @@ class Referees:
                 self.broken(f"{in_words(one)} and {in_words(other)} could both elect a leader")
 
     def _could_part(self, one: PoolConfig, other: PoolConfig) -> bool:
-        """Whether two sides without a common member could each win by one of them."""
+        """Return whether two sides without a common member could both win.
+
+        Each side would go by one of these two configurations.
+        """
         first, second = (with_config(self.slowest, config) for config in (one, other))
         votes = [self._who_votes_for(config) for config in (one, other)]
         for size in range(1, len(votes[0]) + 1):
@@ -261,12 +286,19 @@ class Referees:
         return False
 
     def _who_votes_for(self, config: PoolConfig) -> list[Name]:
-        """Those who have nothing newer. Who has lost its disk asks the others first."""
+        """Return the members that have no newer configuration than this one.
+
+        A member that has lost its disk is left out, because it asks the others first.
+        """
         held = self._configs.items()
         return [name for name, its in held if its is not None and its.id <= config.id]
 
     def secret_revealed(self, proof: DeathProof) -> None:
-        """By a death notice, by the answer to a stop, or by a leader's own word (no secret)."""
+        """Check that no tree of that term still runs when its end is announced.
+
+        A death notice, the answer to a stop, or a leader's own word announces the end. The leader's
+        own word carries no secret.
+        """
         for tree in self.world.machines[proof.leader].trees:
             forced = tree.killed and not proof.secret  # The operator answers for it.
             if tree.running and tree.term == proof.term and not forced:
@@ -275,7 +307,10 @@ class Referees:
     # -- looking now and then --------------------------------------------------------------------
 
     def settle(self) -> None:
-        """The pool has had time to find its leader: from now on every change needs a cause."""
+        """Begin to judge stability.
+
+        The pool has had time to find its leader, so from now on every change needs a cause.
+        """
         self.settled = True
 
     def _unmoved(self, what: str) -> None:
@@ -300,7 +335,10 @@ class Referees:
             self._keep_looking()
 
     def look(self) -> None:
-        """What no single change shows: trees that outlive their authority, lasting overlaps."""
+        """Check what no single change shows.
+
+        That is a tree that outlives its authority, or an overlap that lasts.
+        """
         for tree in self.running:
             machine = tree.machine
             if machine.clock.read(self.world.now) > tree.latest_asked + machine.widest_margin_ms:

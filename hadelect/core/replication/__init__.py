@@ -1,1 +1,1 @@
-"""The policy of the replication daemon: pure decisions about the scheduler's state."""
+"""This package is the replication daemon's policy: it makes pure decisions about the state."""

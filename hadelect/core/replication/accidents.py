@@ -1,4 +1,4 @@
-"""Tells an accident under a running scheduler from the scheduler's own work.
+"""These rules tell an accident under a running scheduler from the scheduler's own work.
 
 Nobody can see who changed a file, so these rules are guesses. A version that loses much of the
 state is saved whatever they say. They only choose between two kinds of saved copy:
@@ -14,8 +14,8 @@ from collections.abc import Iterable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.versions import BreakCause
 
-MOST_GONE = 3 / 4  # A mass deletion removes this share of the entries, …
-FEW = 20  # … and at least so many of them.
+MOST_GONE = 3 / 4  # A mass deletion removes at least this share of the entries.
+FEW = 20  # A mass deletion also removes at least so many entries.
 MANY_EMPTIED = 5  # A scheduler may empty fewer files than this, in order to write them anew.
 ALARMING_SHARE = 1 / 2  # Emptied files that held more of the state's bytes are an accident.
 NOTABLE_SHARE = 1 / 4  # One file counts by its size if it holds this share of the state's bytes.
@@ -26,24 +26,29 @@ GUESSED = (BreakCause.VANISHED, BreakCause.ROLLED_BACK)
 
 @frozen_struct
 class Shrunk:
-    """A file that is empty now, or one that has lost most of its length."""
+    """This describes a file that is empty now, or that has lost most of its length."""
 
-    share: float  # It held this share of the state's bytes.
-    is_new: bool = True  # It shrank since the held version, not in the seconds before.
+    share: float  # `share` is the part of the state's bytes that the file held.
+    # `is_new` means that the file shrank since the held version, not in the seconds before.
+    is_new: bool = True
     is_empty: bool = True
-    is_replaced: bool = False  # Another file has taken its name, as after a compaction.
-    is_rotated: bool = False  # Its content is still in the state, under a longer name.
+    # `is_replaced` means that another file has taken its name, as after a compaction.
+    is_replaced: bool = False
+    # `is_rotated` means that its content is still in the state, under a longer name.
+    is_rotated: bool = False
 
 
 @frozen_struct
 class Losses:
-    """What a new version lacks of the versions of the last seconds."""
+    """This describes what a new version lacks, compared with the versions of the last seconds."""
 
-    entries: int  # The fullest of those versions had so many entries, …
-    gone: int = 0  # … and the new version has so many fewer.
-    is_top_gone: bool = False  # A top directory is gone, or most entries at the top are.
+    entries: int  # `entries` is the number of entries in the fullest of those versions.
+    gone: int = 0  # `gone` says how many fewer entries the new version has.
+    # `is_top_gone` means that a top directory is gone, or most entries at the top are.
+    is_top_gone: bool = False
     shrunk: tuple[Shrunk, ...] = ()
-    is_rolled_back: bool = False  # A file has other content and an older time.
+    # `is_rolled_back` means that a file has other content and an older time.
+    is_rolled_back: bool = False
 
 
 def is_mass_deletion(entries: int, gone: int) -> bool:

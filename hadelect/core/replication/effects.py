@@ -1,8 +1,8 @@
-"""Everything a replication daemon can be told to do by its policy, as values.
+"""These values are everything that the policy can tell a replication daemon to do.
 
-Work on files (Look, Mark, Snapshot, Fetch, Install, Restore) is asked for one piece at a time and
-answered exactly once: by the event that it names, or by Failed with its `id`. All else is done at
-once and answers nothing.
+Work on files (Scan, OpenTerm, Snapshot, Fetch, Install, Restore) is asked for one piece at a time.
+Each piece is answered exactly once: by the event that it names, or by Failed with its `id`. All
+other effects are carried out at once, and get no answer.
 """
 
 from collections.abc import Iterable
@@ -17,23 +17,26 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---
 
-LEFTOVER_MS = Millis(30_000)  # A lease, the usual lag, and the time between two notes.
+LEFTOVER_MS = Millis(30_000)  # This covers a lease, the usual lag, and the time between two notes.
 
 
 class Concern(Enum):
-    """How much a saved copy should worry an operator. The values are stored."""
+    """A concern says how much a saved copy should worry an operator. The values are stored."""
 
-    LEFTOVER = "leftover"  # The last seconds before a failover. Only the newest few are kept.
-    KEPT = "kept"  # Replaced on purpose, or by what most likely continues it.
-    ALARM = "alarm"  # It may hold changes that the state has lost: the pool is not OK.
+    # The copy has the last seconds before a failover. Only the newest few such copies are kept.
+    LEFTOVER = "leftover"
+    # The files were replaced on purpose, or by a state that most likely continues them.
+    KEPT = "kept"
+    ALARM = "alarm"  # The copy may hold changes that the state has lost, so the pool is not OK.
 
 
 @frozen_struct
 class Save:
     because: str
     concern: Concern
-    # How long ago the state that replaces it had all that it had. If the live files were written
-    # more than LEFTOVER_MS after that, the concern is ALARM. None: it stays as given.
+    # `parted_ms` says how long ago the replacing state last had everything that the saved files
+    # had. If the live files were written more than LEFTOVER_MS after that, the concern becomes
+    # ALARM. If `parted_ms` is None, the concern stays as given.
     parted_ms: Millis | None = None
 
 
@@ -42,18 +45,21 @@ class Save:
 
 @frozen_struct
 class Scan:
-    """Compare the live files with `held`, by stat(). Looked answers."""
+    """Compare the live files with `held`, by stat(). The answer is Scanned."""
 
     id: int
-    exact: bool = False  # Read all files: mapped writes and a power cut do not show in stat().
-    dated: bool = False  # Find out when they were changed last.
+    # `exact` asks to read all files, because mapped writes and a power cut do not show in stat().
+    exact: bool = False
+    dated: bool = False  # `dated` asks to find out when the files were last changed.
 
 
 @frozen_struct
 class OpenTerm:
-    """Make a new version with the content of the one held; no file is read: `continued(onto, …)`.
+    """Make a new version with the content of the held one, as `continued(onto, …)`.
 
-    A leader does this first, so that its line differs from all others. Marked answers.
+    No file is read.
+
+    A leader does this first, so that its line differs from all others. The answer is TermOpened.
     """
 
     id: int
@@ -64,7 +70,7 @@ class OpenTerm:
 
 @frozen_struct
 class Snapshot:
-    """Take the live files as the next version: `continued(onto, term, …)`. Snapped answers.
+    """Take the live files as the next version, `continued(onto, term, …)`. The answer is Snapped.
 
     If the version is a break, by `gap` or because the store finds most files gone or older, the
     held version is saved first (saving.py). Before a break by POWER_CUT, files that the cut has
@@ -74,17 +80,22 @@ class Snapshot:
     id: int
     onto: Lineage | None
     term: Term
-    full: bool  # Read all files, not only those with reported writes.
-    empty: bool = False  # An operator has accepted an empty state.
+    full: bool  # `full` asks to read all files, not only those with reported writes.
+    empty: bool = False  # `empty` means that an operator has accepted an empty state.
     gap: BreakCause | None = None
-    unsaved: bool = False  # An operator allows it to go on if there is no room to save.
-    last: bool = False  # Full and without a gap, and the next scheduler waits for it.
+    # `unsaved` means that an operator allows the work even without room to save.
+    unsaved: bool = False
+    # `last` means that the snapshot is full, has no gap, and the next scheduler waits for it.
+    last: bool = False
     origin: Origin | None = None
 
 
 @frozen_struct
 class Fetch:
-    """Fetch that version from `source`, relative to `held`, or resume that. Fetched answers."""
+    """Fetch that version from `source`, relative to `held`, or resume such a fetch.
+
+    The answer is Fetched.
+    """
 
     id: int
     source: Name
@@ -93,29 +104,34 @@ class Fetch:
 
 @frozen_struct
 class Install:
-    """Switch the live files to a fetched version, or to `held` as a repair. Installed answers.
+    """Switch the live files to a fetched version, or to `held` as a repair.
+
+    The answer is Installed.
 
     It takes the lock, so that no scheduler starts meanwhile, and fails with LOCKED if one runs.
     """
 
     id: int
     line: Lineage
-    save_live: Save | None = None  # Unless they have nothing that `line` or a saved `held` lacks.
+    # `save_live` says how to save the live files. They are not saved if they have nothing that
+    # `line` or a saved `held` lacks.
+    save_live: Save | None = None
     save_held: Save | None = None
-    unsaved: bool = False  # As in Snapshot.
+    unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
 
 
 @frozen_struct
 class Restore:
-    """Make that content live as a break, `continued(onto, term, …)`, under the lock. What it
-    replaces is saved. Restored answers.
+    """Make the content of `source` live as a break, `continued(onto, term, …)`.
+
+    This happens under the lock, and the replaced files are saved. The answer is Restored.
     """
 
     id: int
-    source: Version | str | None  # As in AskRestore.
+    source: Version | str | None  # `source` has the same meaning as in AskRestore.
     onto: Lineage | None
     term: Term
-    unsaved: bool = False  # As in Snapshot.
+    unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
     origin: Origin | None = None
 
     @property
@@ -152,7 +168,10 @@ class Report:
 
 @frozen_struct
 class ErrandDone:
-    """Answers HAD's Prepare or Flush. `because`: why not, or what a human should know."""
+    """Answer HAD's Prepare or Flush.
+
+    `because` says why the request failed, or what a human should know about its success.
+    """
 
     id: int
     ok: bool
@@ -166,7 +185,7 @@ class Waive:
 
 @frozen_struct
 class Answer:
-    """Answers an operator's command."""
+    """Answer an operator's command."""
 
     id: int
     ok: bool
@@ -184,35 +203,39 @@ class Persist:
 class Note:
     """Store this for the next run (Found), with the time, so that the age keeps growing.
 
-    `known`: the newest version heard of; `others`: the highest term that another member led.
+    `known` is the newest version that we have heard of. `highest_foreign` is the term of the last
+    start, unless our live files have what was written in that term.
     """
 
     known: Version | None
-    age_ms: Millis  # How long ago all of the leader's state was in what we hold.
+    age_ms: Millis  # `age_ms` says how long ago the held version had all of the leader's state.
     highest_foreign: Term = NO_TERM
-    lag: LagRecord | None = None  # On a clock that shows 0 now, …
-    lag_of: TermEnd | None = None  # … about this version.
-    planned_end: Term = NO_TERM  # As in LeaderUpdate.
+    lag: LagRecord | None = None  # `lag` has its times on a clock that shows 0 now.
+    lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
+    planned_end: Term = NO_TERM  # `planned_end` has the same meaning as in LeaderUpdate.
 
 
 class Matter(Enum):
-    """What an Emit is about: the label of metrics and the field of the history."""
+    """A matter says what an Emit is about.
+
+    It is the label in metrics and the field in the history.
+    """
 
     ROLE = "role"
-    VERSION = "version"  # A leader took one.
+    VERSION = "version"  # A leader took a version.
     INSTALLED = "installed"
     PREPARED = "prepared"
     FLUSHED = "flushed"
     CONFLICT = "conflict"  # Something was saved before it was replaced.
-    LOSS = "loss"  # A scheduler starts without a version that is known of.
+    LOSS = "loss"  # A scheduler starts without a version that is known to exist.
     REFUSED = "refused"  # A start of the scheduler was refused.
-    FAILED = "failed"  # A piece of work.
+    FAILED = "failed"  # A piece of work has failed.
     OPERATOR = "operator"
 
 
 @frozen_struct
 class Emit:
-    """An event for log, history, metrics and traces. No decision depends on it."""
+    """Record an event for the log, the history, metrics and traces. No decision depends on it."""
 
     matter: Matter
     because: str
@@ -227,7 +250,10 @@ Effect = Work | Cancel | Announce | Report | ErrandDone | Waive | Answer | Persi
 
 
 class Decided(Protocol):
-    """The policy's answer: its next state, which only it understands, and what is to be done."""
+    """This is the policy's answer: its next state and the effects to carry out.
+
+    Only the policy understands that state.
+    """
 
     @property
     def state(self) -> Any: ...
@@ -236,7 +262,10 @@ class Decided(Protocol):
 
 
 class ReplicationEffectHandler(Protocol):
-    """Implemented by hadelect/replication and by tests/simulator/replication.py."""
+    """A handler carries out the effects of the policy.
+
+    hadelect/replication and tests/simulator/replication.py each implement one.
+    """
 
     def begin(self, effect: Work) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...

@@ -1,4 +1,4 @@
-"""The events of a replication daemon, and the advert that these daemons send each other.
+"""This file defines the events of a replication daemon, and the advert that it sends to peers.
 
 Messages carry ages, never instants, so the clocks of two hosts are never compared. `sent_at`
 is compared only with earlier values of the same sender, to see how late an advert is.
@@ -16,28 +16,45 @@ UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
 
 @frozen_struct
 class Advert:
-    """All that the others need to know of one daemon. A newer one replaces an older one whole.
+    """An advert has all that the other daemons need to know of its sender.
+
+    A newer advert replaces the older one completely.
 
     It is the heartbeat, announces a new version, and confirms that one is installed.
     """
 
-    line: Lineage | None = None  # The version that it holds and serves.
-    known: Version | None = None  # The newest it ever heard of.
-    leads: Term = NO_TERM  # The term that its member leads, if it does.
-    sure: bool = False  # It has looked at its files, and nothing newer than `line` is in them.
-    age_ms: Millis = Millis(0)  # So long ago, `line` contained all of the leader's state.
-    idle_ms: Millis = UNKNOWN_MS  # How long it has known of no leader; 0: there is one.
-    highest_foreign: Term = NO_TERM  # The highest term that it heard others lead, now or once.
-    wrote: Term = NO_TERM  # The last term that it led, if `line` has all its writes.
-    clean: bool = False  # It leads, and its files were unchanged `age_ms` ago.
-    sent_at: Millis | None = None  # On the sender's clock; None if not sent.
-    asks: int = 0  # Higher than before: answer at once, with an Advert that `echoes` it.
-    echoes: int = 0  # The highest `asks` that it had from the receiver on this stream.
-    is_final: bool = False  # The scheduler of `leads` or `wrote` is gone, and `line` has all of it.
+    line: Lineage | None = None  # `line` is the version that the sender holds and serves.
+    known: Version | None = None  # `known` is the newest version that the sender has ever heard of.
+    # `leads` is the term that the sender's member leads, once it has started a scheduler in that
+    # term.
+    leads: Term = NO_TERM
+    # `sure` means that the sender has compared its files, and nothing newer than `line` is in them.
+    sure: bool = False
+    # `age_ms` says how long ago `line` contained all of the leader's state.
+    age_ms: Millis = Millis(0)
+    # `idle_ms` says for how long the sender has known of no leader. It is 0 while there is a
+    # leader.
+    idle_ms: Millis = UNKNOWN_MS
+    # `highest_foreign` is the term of the last start that the sender knows of, unless the sender's
+    # live files have what was written in that term.
+    highest_foreign: Term = NO_TERM
+    # `wrote` is the last term that the sender led, if `line` has all writes of that term.
+    wrote: Term = NO_TERM
+    # `clean` means that the sender leads, and its files were unchanged `age_ms` ago.
+    clean: bool = False
+    # `sent_at` is a time on the sender's clock, or None if no time was sent.
+    sent_at: Millis | None = None
+    # If `asks` is higher than before, the receiver answers at once with an Advert that `echoes` it.
+    asks: int = 0
+    # `echoes` is the highest `asks` that the sender has had from the receiver on this stream.
+    echoes: int = 0
+    # `is_final` means that the scheduler of `leads` or `wrote` is gone, and `line` has all its
+    # writes.
+    is_final: bool = False
 
     @property
     def lag_ms(self) -> Millis:
-        """The sender's lag, for `state list`. `status` shows `lag.lag_ms` instead."""
+        """Return the sender's lag, for `state list`. `status` shows `lag.lag_ms` instead."""
         if self.age_ms >= UNKNOWN_MS:
             return UNKNOWN_MS
         still = 0 if self.idle_ms >= UNKNOWN_MS else self.idle_ms
@@ -46,11 +63,10 @@ class Advert:
 
 # --- Everything that can happen to a replication daemon ---
 #
-# Three sources: the local HAD (LeaderUpdate, HadGone, Prepare, Flush, Unwanted), the other
-# replication daemons (PeerUp, PeerDown, Heard), and the work on files that the effects ask for.
-# Work is done
-# one piece at a time; each piece is answered exactly once, with the `id` of its effect: by the
-# event that its effect names, or by Failed.
+# Events have three sources: the local HAD (LeaderUpdate, HadGone, Prepare, Flush, Unwanted), the
+# other replication daemons (PeerUp, PeerDown, Heard), and the work on files that the effects ask
+# for. Work is done one piece at a time. Each piece is answered exactly once, with the `id` of its
+# effect: by the event that its effect names, or by Failed.
 
 
 @frozen_struct
@@ -63,19 +79,23 @@ class Tick:
 
 @frozen_struct
 class LeaderUpdate:
-    """HAD names the leader: on every change, and when it connects."""
+    """HAD names the leader. It does so on every change, and when it connects."""
 
     leader: Name | None
-    term: Term = NO_TERM  # On a leader: the term that its versions carry.
-    leads: bool = False  # This member leads `term` …
-    started: bool = False  # … and its scheduler was started on the live files.
-    stopped: bool = False  # It has ended since, and does not start again at once.
-    since: Millis | None = None  # When the leadership began, on this machine's clock.
-    leaving: bool = False  # HAD stops the scheduler, or resigns. A Flush or a start may follow.
+    term: Term = NO_TERM  # On a leader, `term` is the term that its versions carry.
+    leads: bool = False  # `leads` means that this member leads `term`.
+    started: bool = False  # `started` means that its scheduler was started on the live files.
+    # `stopped` means that the scheduler has ended since, and does not start again at once.
+    stopped: bool = False
+    since: Millis | None = None  # `since` is when the leadership began, on this machine's clock.
+    # `leaving` means that HAD stops the scheduler, or resigns. A Flush or a start may follow.
+    leaving: bool = False
     # `mark` is that of the last start that HAD knows of. A HAD of an earlier release sends none.
     mark: StateMark | None = None
-    is_certain: bool = False  # A majority of the voters says that nobody has started since.
-    planned_end: Term = NO_TERM  # This is our last term whose scheduler was stopped on purpose.
+    # `is_certain` means that a majority of the voters says that nobody has started since `mark`.
+    is_certain: bool = False
+    # `planned_end` is our last term whose scheduler was stopped on purpose.
+    planned_end: Term = NO_TERM
 
 
 @frozen_struct
@@ -85,22 +105,23 @@ class HadGone:
 
 @frozen_struct
 class Prepare:
-    """Prepare the live files for a scheduler of this term. ErrandDone answers."""
+    """Prepare the live files for a scheduler of this term. The answer is ErrandDone."""
 
     id: int
     term: Term
-    known: Version | None = None  # The newest version that HAD's peers have reported.
-    after: Term = NO_TERM  # This is the last term in which a scheduler may have run.
+    known: Version | None = None  # `known` is the newest version that HAD's peers have reported.
+    after: Term = NO_TERM  # `after` is the last term in which a scheduler may have run.
 
 
 @frozen_struct
 class Flush:
-    """The scheduler has ended; copy its last writes to the successor. ErrandDone answers."""
+    """Copy the last writes of the ended scheduler to the successor. The answer is ErrandDone."""
 
     id: int
     term: Term
-    successor: Name | None = None  # None: any reachable member.
-    # How long to wait for a daemon that is away (core/planned_stop.py); None: HAD does not say.
+    successor: Name | None = None  # If `successor` is None, any reachable member will do.
+    # `patience_ms` says how long to wait for a daemon that is away (core/planned_stop.py). It is
+    # None if HAD does not say.
     patience_ms: Millis | None = None
 
 
@@ -123,7 +144,7 @@ class PeerUp:
 
 @frozen_struct
 class PeerDown:
-    """There is no stream to that peer. Repeated when the reason changes."""
+    """There is no stream to that peer. This event is repeated when the reason changes."""
 
     name: Name
     because: str = ""
@@ -142,7 +163,7 @@ class Heard:
 class Changed:
     """The live files were written.
 
-    `settled` False comes at the first write after a Look or a Snapshot began: from then on a crash
+    `settled` is False at the first write after a Scan or a Snapshot began: from then on a crash
     loses something. `settled` True means that a snapshot is due: after REPLICATION_SETTLE without a
     write or 1 s of writes, but not too soon after a costly snapshot.
     """
@@ -158,7 +179,7 @@ class Checked:
     while a scheduler may run, or as often as the files can be checked.
     """
 
-    at: Millis  # On the clock of `step`.
+    at: Millis  # `at` is a time on the clock of `step`.
 
 
 @frozen_struct
@@ -170,39 +191,44 @@ class SharesFiles:
 
 @frozen_struct
 class Warned:
-    """What an operator must look at. It replaces the earlier warnings about the same topic."""
+    """An operator must look at these texts. They replace earlier warnings about the same topic."""
 
     topic: str
     texts: tuple[str, ...]
-    hinders: bool = False  # The first text is a `Replica.hindrance`, too.
-    shown: bool = True  # If False, the texts are no warnings yet: the cause may pass by itself.
+    hinders: bool = False  # `hinders` means that the first text is also a `Replica.hindrance`.
+    # If `shown` is False, the texts are no warnings yet, because the cause may pass by itself.
+    shown: bool = True
 
 
 @frozen_struct
 class Saved:
-    """A copy that a piece of work has saved before it replaced something."""
+    """This describes a copy that a piece of work has saved before it replaced something."""
 
-    name: str  # As `hadelect state restore` takes it.
+    name: str  # `name` is what `hadelect state restore` takes as its argument.
     because: str
     alarms: bool = False
 
 
 @frozen_struct
 class Scanned:
-    """Answers Look: the live files against `held`, exactly."""
+    """This answers Scan. It says exactly how the live files compare with `held`."""
 
     id: int
-    dirty: bool = False  # They differ from `held` (with nothing held: something is there).
-    missing: str = ""  # A message if the state or a root is missing or empty, unlike `held`.
-    in_use: bool = False  # A scheduler held the lock.
-    other_directory: bool = False  # They differ, and are not in the directory where `held` was.
-    # After Look.dated: how long ago the last change was made, if they differ.
+    # `dirty` means that the files differ from `held`. If no version is held, it means that some
+    # files are there.
+    dirty: bool = False
+    # `missing` is a message if the state or a root is missing or empty, unlike in `held`.
+    missing: str = ""
+    in_use: bool = False  # `in_use` means that a scheduler held the lock.
+    # `other_directory` means that the files differ, and are not in the directory where `held` was.
+    other_directory: bool = False
+    # After `Scan.dated`, `changed_ms` says how long ago files that differ were last changed.
     changed_ms: Millis = Millis(0)
 
 
 @frozen_struct
 class TermOpened:
-    """Answers Mark: durable."""
+    """This answers OpenTerm. The new version is durable."""
 
     id: int
     line: Lineage
@@ -210,31 +236,37 @@ class TermOpened:
 
 @frozen_struct
 class Snapped:
-    """Answers Snapshot: durable, and served from now on. None: nothing had changed."""
+    """This answers Snapshot.
+
+    The new version is durable, and is served from now on. `line` is None if nothing had changed.
+    """
 
     id: int
     line: Lineage | None
-    in_use: bool = False  # A scheduler held the lock when the snapshot began.
+    in_use: bool = False  # `in_use` means that a scheduler held the lock when the snapshot began.
     saved: tuple[Saved, ...] = ()
 
 
 @frozen_struct
 class Fetching:
-    """Every second while a Fetch runs: how much of the missing content is here."""
+    """This comes every second during a Fetch, and says how much of the missing content is here."""
 
     percent: int
 
 
 @frozen_struct
 class Fetched:
-    """Answers Fetch: it is here whole, verified and durable; the live files are untouched."""
+    """This answers Fetch.
+
+    The whole version is here, verified and durable. The live files are untouched.
+    """
 
     id: int
 
 
 @frozen_struct
 class Installed:
-    """Answers Install: the live files are that version."""
+    """This answers Install. The live files are now that version."""
 
     id: int
     saved: tuple[Saved, ...] = ()
@@ -242,7 +274,7 @@ class Installed:
 
 @frozen_struct
 class Restored:
-    """Answers Restore: the live files have the wanted content, and it is a new version."""
+    """This answers Restore. The live files have the wanted content, which is a new version."""
 
     id: int
     line: Lineage
@@ -250,15 +282,18 @@ class Restored:
 
 
 class Failure(Enum):
-    """Why a piece of work was not done; in every case live files and `held` are as they were."""
+    """A failure says why a piece of work was not done.
+
+    In every case the live files and `held` are as they were.
+    """
 
     UNSTABLE = "unstable"  # The files change faster than they can be read.
     EMPTY = "empty"  # Nothing is there, or a root is missing, where something was held.
     LOCKED = "locked"  # A scheduler runs on the live files.
     GONE = "gone"  # The source does not keep that version any more.
     PEER = "peer"  # The source does not answer, or sent invalid data.
-    DISK = "disk"  # This machine: no space, read-only, an I/O error.
-    NO_ROOM_TO_SAVE = "no-room-to-save"  # What it would replace cannot be saved first.
+    DISK = "disk"  # This machine's disk is full, is read-only, or had an I/O error.
+    NO_ROOM_TO_SAVE = "no-room-to-save"  # What the work would replace cannot be saved first.
     CANCELLED = "cancelled"
 
 
@@ -267,7 +302,7 @@ class Failed:
     id: int
     failure: Failure
     because: str
-    whole: Version | None = None  # With EMPTY, this is as in `Job.whole`.
+    whole: Version | None = None  # With EMPTY, `whole` has the same meaning as `Job.whole`.
 
 
 # --- Operators ---
@@ -275,8 +310,10 @@ class Failed:
 
 @frozen_struct
 class Accept:
-    """An operator's consent: for the next start here, to lose unreachable changes or to start
-    without state; or, once, to replace files that there is no room to save.
+    """An operator gives consent.
+
+    `loss` lets the next start here lose changes that are out of reach. `empty` lets that start go
+    on without a state. `unsaved` allows once to replace files that there is no room to save.
     """
 
     id: int
@@ -291,7 +328,9 @@ class AskRestore:
     """Make other content the newest version."""
 
     id: int
-    source: Version | str | None  # A kept version, a saved copy's name, or the live files (adopt).
+    # `source` is a kept version or the name of a saved copy. None stands for the live files
+    # (adopt).
+    source: Version | str | None
     because: str
 
 
@@ -306,21 +345,29 @@ class Reloaded:
 
 @frozen_struct
 class Found:
-    """For `boot`: what the store had when it was opened (an interrupted install was ended)."""
+    """This tells `boot` what the store had when it was opened.
+
+    An interrupted installation has been brought to an end before.
+    """
 
     held: Lineage | None = None
     known: Version | None = None
-    age_ms: Millis = UNKNOWN_MS  # As last noted (Note), and the time since then.
-    highest_foreign: Term = NO_TERM  # As last noted.
-    received: Lineage | None = None  # Whole on this disk, and not installed.
-    store: int = 0  # The number of this store, as lines name it.
-    lag: LagRecord | None = None  # As last noted, on a clock that shows 0 now, …
-    lag_of: TermEnd | None = None  # … about this version.
-    provenance: Provenance | None = None  # None: an earlier release has used the store last.
-    provenance_ms: Millis = UNKNOWN_MS  # How long ago it was written.
-    rebooted: bool = False  # It was written in another boot.
-    in_use: bool = False  # A scheduler holds the lock.
-    planned_end: Term = NO_TERM  # As last noted.
+    # `age_ms` is the age in the last Note, plus the time since that note.
+    age_ms: Millis = UNKNOWN_MS
+    highest_foreign: Term = NO_TERM  # `highest_foreign` comes from the last Note.
+    # `received` is a version that is whole on this disk, but not installed.
+    received: Lineage | None = None
+    store: int = 0  # `store` is the number by which lines name this store.
+    # `lag` comes from the last Note. Its times are on a clock that shows 0 now.
+    lag: LagRecord | None = None
+    lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
+    # `provenance` is None if an earlier release has used the store last.
+    provenance: Provenance | None = None
+    # `provenance_ms` says how long ago `provenance` was written.
+    provenance_ms: Millis = UNKNOWN_MS
+    rebooted: bool = False  # `rebooted` means that `provenance` was written in another boot.
+    in_use: bool = False  # `in_use` means that a scheduler holds the lock.
+    planned_end: Term = NO_TERM  # `planned_end` comes from the last Note.
 
 
 Event = (

@@ -1,4 +1,4 @@
-"""HAD's Flush: a leader's last write reaches another member before the leadership ends.
+"""HAD's Flush brings a leader's last write to another member before the leadership ends.
 
 HAD waits for the answer for at most REPLICATION_FLUSH_TIMEOUT.
 """
@@ -37,7 +37,7 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
-    """Why it has failed; empty if it is done; None while it goes on."""
+    """Return why the Flush has failed, or "" if it is done, or None while it goes on."""
     if not lines.may_write(state, flushing.term):
         return f"here is {state.version} of a later leadership: nothing is taken"
     lasted, wanted = state.now - flushing.since, flushing.successor
@@ -70,7 +70,7 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Whether that member holds our version; with None, any member."""
+    """Return whether `wanted` is in reach and holds our version. None stands for any member."""
     return any(
         line is not None and line.version == state.version and wanted in {None, peer.name}
         for peer, line in lines.reachable(rules, state)

@@ -1,4 +1,6 @@
-"""What other members pass on about the lag. Only a pool without a certain state mark needs this.
+"""Other members pass on what they know about the lag.
+
+Only a pool without a certain state mark needs this.
 
 That is mode none, a pool with a voter of an earlier release, a hold, and a member that hears no
 majority. There nobody can prove which leadership was the last one, so each member adds what the

@@ -103,13 +103,16 @@ def wrote_newest(state: State) -> bool:
 
 
 def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the voters, our own eyes or all peers rule out a later leadership."""
+    """Return whether a later leadership is ruled out.
+
+    It is ruled out if the voters say so, if we saw the last one end, or if we reach all peers.
+    """
     is_known = state.had.update.is_certain or state.leadership.end_seen
     return is_known or not lines.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
-    """Whether the last leader wrote to our own live files."""
+    """Return whether the last leader wrote to our own live files, which are on a shared disk."""
     if not state.shares_with:
         return False
     leader = rules.leader_of(state.terms.last_start)
@@ -117,7 +120,7 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
 
 
 def follows_idle_leader(state: State) -> bool:
-    """Whether the leader has just found its files unchanged, and we hold the same version."""
+    """Return whether the leader has just found its files unchanged, and we hold its version."""
     leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
     advert = peer.advert if peer else None
@@ -127,14 +130,14 @@ def follows_idle_leader(state: State) -> bool:
 
 
 def age_ms(state: State) -> Millis:
-    """The age of the held version, for adverts and notes. Our live files may be newer."""
+    """Return the age of the held version, for adverts and notes. Our live files may be newer."""
     if state.writes and state.had.flushed:  # Nothing writes any more.
         return Millis(0)
     return bounded(state.now - current_as_of(state))
 
 
 def parted_ms(rules: ReplicationRules, state: State, line: Lineage) -> Millis:
-    """How long ago a version that `line` contains last had all of our state."""
+    """Return how long ago a version that `line` contains last had all of our state."""
     ends = (*line.ends, line.end)
     times = [
         match.current_until
@@ -158,7 +161,10 @@ def bounded(length_ms: int) -> Millis:
 
 
 def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
-    """The stored record, if it is about the held version or one that this contains."""
+    """Return the lag record with which a new run begins.
+
+    The stored times are kept if they describe the held version, or a version that it contains.
+    """
     if found.lag is None:  # An earlier release has noted only the age.
         at = Millis(now - found.age_ms)
         matches = [Match(name, copied_until=at) for name in rules.members]
@@ -170,7 +176,10 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
 
 
 def without_times(record: LagRecord) -> LagRecord:
-    """What is left when another line replaces ours: only who has led."""
+    """Return a record that only says who has led.
+
+    The times are void when another line replaces ours.
+    """
     return LagRecord(matches=tuple([Match(match.name, match.led) for match in record.matches]))
 
 
@@ -178,7 +187,10 @@ def without_times(record: LagRecord) -> LagRecord:
 
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
-    """Call it before the provenance changes: the files may have old writes that `held` lacks."""
+    """Note that our scheduler was started, and until when the held version has all of our writes.
+
+    Call this before the provenance changes: the files may have old writes that `held` lacks.
+    """
     update = state.had.update
     at = update.since or LONG_AGO  # A new run may find a scheduler that has run since then.
     if state.clean and state.provenance.phase is not Phase.RUNNING:
@@ -202,9 +214,9 @@ def on_permitted(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
-    """The held version has all that was written to our live files before `until`.
+    """Note that the held version has all that was written to our live files before `until`.
 
-    Called after a snapshot, and after each check that finds the files unchanged.
+    This is called after a snapshot, and after each check that finds the files unchanged.
     """
     mine, confirmed = state.lag.match(rules.me), state.lag.confirmed
     if not provenance.are_ours(state) or until <= mine.copied_until:
@@ -216,7 +228,10 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Our new version may lack what the other members hold, and what another leader confirmed."""
+    """Forget the times that a break makes void.
+
+    Our new version may lack what the other members hold, and what another leader confirmed.
+    """
     old, record = state.lag, without_times(state.lag)
     if old.confirmed.term == state.provenance.term:
         record = replace(record, confirmed=old.confirmed)
@@ -224,7 +239,7 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
-    """An operator has made this version the state."""
+    """Note that this version is current now, because an operator has made it the state."""
     term = line.version.term
     on_break_taken(rules, state)
     mine = replace(state.lag.match(rules.me), led=term, copied_until=state.now)
@@ -236,7 +251,10 @@ def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
 
 
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
-    """Its ages are corrected for its delay: we may have been frozen, or the link slow."""
+    """Learn from an advert how current our copy is.
+
+    The advert's ages are corrected for its delay: we may have been frozen, or the link may be slow.
+    """
     late_ms = extra_delay(peer, advert, state.now)
     hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
     if advert.line is None:
@@ -267,7 +285,10 @@ def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: M
 
 
 def is_held(state: State, line: Lineage) -> bool:
-    """Whether the held version has all of `line`. After a break it may have nothing of it."""
+    """Return whether the held version has all of `line`.
+
+    After a break it may have nothing of `line`.
+    """
     return state.held is not None and continues(state.held, line)
 
 
@@ -290,12 +311,18 @@ def apply(state: Draft, claim: Claim) -> None:
 
 
 def later(old: Confirmation, new: Confirmation) -> Confirmation:
-    """Return the one of the later term. Within a term, a final one is the last word."""
+    """Return the confirmation of the later term.
+
+    Within a term a final confirmation wins, and otherwise the later one.
+    """
     return max(old, new, key=lambda one: (one.term, one.is_final, one.at))
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:
-    """Another version is held now. What we knew of a line that it does not continue is void."""
+    """Apply the waiting claims that the newly installed version fulfils.
+
+    If that version does not continue the last one, the times that we knew are void.
+    """
     if not continues_last:
         state.lag = without_times(state.lag)
     claims, state.claims = state.claims, ()
@@ -307,7 +334,7 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
-    """The shortest delay of an advert on this stream, allowing for 1 % of clock drift.
+    """Return the shortest delay of an advert on this stream, allowing for 1 % of clock drift.
 
     It includes the offset between the two clocks, so it may be negative.
     """
@@ -320,7 +347,10 @@ def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
 
 
 def extra_delay(peer: Peer, advert: Advert, now: Millis) -> int:
-    """Example: arrival minus `sent_at` is usually 70.0 s, and now 72.0 s. It is 2 s late."""
+    """Return how much longer than usual this advert was on its way.
+
+    Example: arrival minus `sent_at` is usually 70.0 s, and now 72.0 s. The advert is 2 s late.
+    """
     if advert.sent_at is None or peer.usual is None:
         return 0
     return now - advert.sent_at - peer.usual

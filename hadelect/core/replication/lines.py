@@ -1,4 +1,4 @@
-"""Lines of versions: which one is the newest, which members have it, and how ours continues it.
+"""These functions find the newest line of versions, who has it, and how ours continues it.
 
 1. The newest line wins by its place (term, then sequence), never by the member that has it.
 2. Only a peer whose stream is up and that was heard lately counts as reachable.
@@ -13,14 +13,14 @@ from hadelect.core.vocabulary import Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
-    """The reachable peers, each with its line."""
+    """Yield each reachable peer together with its line."""
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
             yield peer, peer.advert.line
 
 
 def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str], ...]:
-    """The peers whose daemons ours cannot talk to, and why."""
+    """Return the peers whose daemons ours cannot talk to, each with the reason."""
     silent = "it does not answer"
     return tuple(
         [
@@ -34,7 +34,7 @@ def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str]
 def best(
     rules: ReplicationRules, state: State, without: tuple[Name, ...] = ()
 ) -> tuple[Lineage | None, Peer | None]:
-    """The newest reachable line and the peer to fetch it from, preferably a leader.
+    """Return the newest reachable line and the peer to fetch it from, preferably a leader.
 
     The peer is None if we hold that line intact.
     """
@@ -52,23 +52,25 @@ def best(
 
 
 def received_version(state: State) -> Version | None:
-    """The version that is fetched but not installed yet."""
+    """Return the version that is fetched but not installed yet."""
     return state.received.version if state.received else None
 
 
 def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
-    """The name of that term's leader, for messages."""
+    """Return the name of that term's leader, for messages."""
     return rules.leader_of(term) or "a former member"
 
 
 def has_heard_all(rules: ReplicationRules, state: State) -> bool:
-    """Whether every peer has named its version, or has had the time to."""
+    """Return whether every peer has named its version, or has had the time to do so."""
     waited = state.now >= state.began + rules.young_ms
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
 def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
-    """The line that the next version of this term continues; almost always the held one.
+    """Return the line that the next version of this term continues.
+
+    That is almost always the held line.
 
     If our store was lost during a leadership, it is the peers' line of that term, so that no
     version number is used twice. If it was lost before and we have taken versions of that term
@@ -94,7 +96,7 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Linea
 
 
 def may_write(state: State, term: Term) -> bool:
-    """Whether versions of this term may follow the held one: terms never decrease."""
+    """Return whether versions of this term may follow the held one. Terms never decrease."""
     return state.held is None or state.held.version.term <= term
 
 

@@ -1,4 +1,4 @@
-"""What operators ask for: consent to a loss, and other content as the newest version."""
+"""Operators give consent to a loss, or make other content the newest version."""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, verdict
@@ -44,7 +44,7 @@ def on_ask_restore(state: Draft, asked: AskRestore) -> None:
 
 
 def restore_refusal(state: State, remedy: str) -> str:
-    """Why we may not take the next version; empty if we may."""
+    """Return why a restore may not make the next version here, or "" if it may."""
     if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.role is Role.WRITING:
@@ -60,7 +60,7 @@ def drop_waiting_restore(state: Draft) -> None:
 
 
 def check_waiting_restore(state: Draft) -> None:
-    """A new daemon may learn only now that another member leads."""
+    """Fail a waiting restore if another member leads. A new daemon may learn that only now."""
     if state.leadership.exists and not state.leads:
         drop_waiting_restore(state)
 

@@ -1,8 +1,8 @@
-"""The replication daemon's decisions: which version is taken, offered, fetched, saved, started on.
+"""The policy decides which version is taken, offered, fetched, saved, and started on.
 
-One state machine, like the election's: step(rules, state, event, now) -> (state, effects). The two
-share no state: HAD names the leader, and the policy reports the state of the copy. The words are
-explained in hadelect/replication/__init__.py.
+It is one state machine, like the election's: step(rules, state, event, now) -> (state, effects).
+The two share no state: HAD names the leader, and the policy reports the state of the copy. The
+words are explained in hadelect/replication/__init__.py.
 
 1. Only what our own scheduler wrote continues the state (provenance.py). A leader takes versions,
    one at a time, under its own term; the same member makes a version of the last writes.
@@ -81,7 +81,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
-    """The first state of a run, from what the previous run has stored."""
+    """Return the first state of a run, built from what the previous run has stored."""
     held, received, record = found.held, found.received, provenance.at_boot(rules, found)
     look_due = Millis(now + rules.interval_ms)
     known = newest([one.version if one else None for one in (held, received)] + [found.known])
@@ -123,7 +123,7 @@ def how_it_ended(state: State) -> tuple[Term, Term, Millis]:
 
 
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:
-    """After each event: continue HAD's requests, begin the next work, send reports."""
+    """Continue HAD's requests, begin the next work, and send reports. This follows each event."""
     reports.persist(state)
     if not late_leader.delays_prepare(rules, state):
         prepare.continue_prepare(rules, state)
@@ -248,7 +248,10 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Its scheduler was started, or goes on under a new term; or this run has just heard of it."""
+    """Begin to take versions under the term that HAD has named.
+
+    Our scheduler was started, or it goes on under a new term, or this run has just heard of it.
+    """
     had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
@@ -279,7 +282,9 @@ def on_controllee_started(state: Draft) -> None:
 
 
 def on_controllee_ended(state: Draft) -> None:
-    """Its last writes may be in no version yet, even if a snapshot is running.
+    """Note that our scheduler has ended.
+
+    Its last writes may be in no version yet, even if a snapshot is running.
 
     They are taken without a backoff: until then, anybody's changes would pass for its own.
     """
@@ -298,7 +303,11 @@ def on_controllee_ended(state: Draft) -> None:
 
 
 def on_changed(state: Draft, event: Changed) -> None:
-    """Where no scheduler runs the files should not change: compare them fully before any start."""
+    """Note that the live files were written.
+
+    Where no scheduler runs, the files should not change. There they are compared fully before any
+    start.
+    """
     live = state.live
     looked = live.looked and state.role is Role.WRITING
     due = live.due or event.settled
@@ -317,12 +326,12 @@ def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
 
 
 def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
-    """The lag at this moment; the reported one is from an earlier step."""
+    """Return the lag at this moment. The reported lag is from an earlier step."""
     return lag.lag_ms(rules, replace(state, now=now))
 
 
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
-    """When the next Tick is due."""
+    """Return when the next Tick is due."""
     sent, had = state.sent, state.had
     due: list[int] = [sent.advert_due, sent.report_due, state.live.look_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
@@ -341,7 +350,7 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
 
 
 def on_stream_changed(state: Draft, event: PeerUp | PeerDown) -> None:
-    """The adverts of the old stream are forgotten."""
+    """Note that a peer's stream has opened or closed, and forget the adverts of the old stream."""
     peer = state.peer(event.name)
     if peer is None:
         return
@@ -385,7 +394,7 @@ def with_our_origin(state: State, advert: Advert) -> Advert:
 
 
 def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
-    """A peer has our version number with other content: a store was lost."""
+    """Warn if a peer has our version number with other content. Then a store was lost."""
     version = advert.line.version if advert.line else None
     if not conflicting(version, state.version):
         return

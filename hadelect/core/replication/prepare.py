@@ -1,4 +1,4 @@
-"""HAD's Prepare: a leader gets the permit to start on the newest state in reach, or a refusal.
+"""HAD's Prepare gets a permit to start on the newest state in reach, or it gets a refusal.
 
 If our copy is ready and nothing newer is known, the permit is given at once. Otherwise:
 
@@ -131,7 +131,10 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Our version is the newest that is available."""
+    """Repair our files, permit the start, or refuse it.
+
+    This is called when our version is the newest one that is available.
+    """
     if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
         work.begin(state, work.install(rules, state, state.held))
         return
@@ -146,19 +149,24 @@ def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -
 
 
 def may_start_unrepaired(state: State) -> bool:
-    """Without files, by consent. With other files, only if the held version cannot be had."""
+    """Return whether the scheduler may start on files that are not the held version.
+
+    A start without files needs consent, now or at the first start of this leadership. A start on
+    other files is allowed only if the held version cannot be had, and then only with consent or
+    after a power cut.
+    """
     if state.live.missing:
         return bool(state.consent.empty) or began_empty(state)
     return state.torn and (bool(state.consent.loss) or state.provenance.phase is Phase.CRASHED)
 
 
 def began_empty(state: State) -> bool:
-    """Whether this leadership has begun without state, and has no version yet."""
+    """Return whether this leadership has begun without a state, and has no version yet."""
     return state.writes and state.provenance.gap is BreakCause.EMPTY_START
 
 
 def may_be_had_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Whether to refuse, so that a retry or another leader can use the newest version."""
+    """Return whether to refuse, so that a retry or another leader can use the newest version."""
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
     alone = terms.is_abandoned(rules, state) and state.had.refused  # No other member took over.
@@ -166,7 +174,7 @@ def may_be_had_later(rules: ReplicationRules, state: State, preparing: Preparing
 
 
 def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Preparing) -> str:
-    """Describe the loss of a start on our copy; empty if none is known."""
+    """Return in words what a start on our copy would lose, or "" if no loss is known."""
     if state.writes:
         return ""
     ours = f"here is {state.version}" if state.version else "here is no copy at all"
@@ -190,7 +198,10 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
-    """The remedy: bring back the last leader if it is away, else any absent member."""
+    """Return the remedy for a refused start.
+
+    It names the last leader if that member is away, and otherwise all absent members.
+    """
     away = [peer.name for peer in state.peers if not peer.up]
     last = lines.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
@@ -229,7 +240,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
 
 
 def start_unrepaired(state: Draft) -> str:
-    """The start is on files that do not continue the held version. Returns what people are told."""
+    """Prepare a start on files that do not continue the held version, and return the warning."""
     term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"

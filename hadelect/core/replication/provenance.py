@@ -1,4 +1,4 @@
-"""Whose the live files are: only what our own scheduler wrote continues the state.
+"""The provenance says who wrote the live files. Only our own scheduler continues the state.
 
     COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
                        │                                         │                      │
@@ -29,7 +29,10 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
 
 def are_ours(state: State) -> bool:
-    """Whether the live files may become a version. Only the last leader's may have been edited."""
+    """Return whether the live files may become a version.
+
+    Edited files may do so only on the member that led last.
+    """
     phase = state.provenance.phase
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
         return False
@@ -43,7 +46,10 @@ def are_remains(state: State) -> bool:
 
 
 def has_unsaved_writes(state: State) -> bool:
-    """Whether our files have changes that are in no version, and no later leader's has come."""
+    """Return whether our files have changes that are in no version yet, and that we may take.
+
+    We may not take them once a later leader's version has arrived.
+    """
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
     ours = are_ours(state) and lines.may_write(state, term) and not overtaken
@@ -51,7 +57,7 @@ def has_unsaved_writes(state: State) -> bool:
 
 
 def complete_term(state: State) -> Term:
-    """The term that we wrote last, if all of its writes are still on this machine."""
+    """Return the term in which we wrote last, if all of its writes are still on this machine."""
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
     return NO_TERM if out_of_reach or are_remains(state) else record.term
@@ -61,7 +67,7 @@ def complete_term(state: State) -> Term:
 
 
 def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
-    """What the stored record still proves.
+    """Return the provenance with which a new run begins: what the stored record still proves.
 
     Example: the daemon is killed at 10:00, the scheduler ends at 10:05, the daemon starts at 10:10.
     The files differ from the version of 10:00, and nobody saw who changed them. They are taken, but
@@ -80,7 +86,9 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
-    """Without a record, our scheduler may have run on the files if we took the held version.
+    """Return the provenance of a store that has no record of it.
+
+    Our scheduler may have run on the files if we took the held version.
 
     The store number decides: in an earlier HAD_LIST that term may have been another member's.
     """
@@ -90,7 +98,10 @@ def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> P
 
 
 def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
-    """After a reboot: changes before this instant are taken for the damage of a power cut."""
+    """Return the instant before which changes count as the damage of a power cut.
+
+    Return None unless the machine was rebooted and the files were ours.
+    """
     if not found.rebooted or record.phase not in OURS:
         return None
     if record.phase is Phase.RUNNING:
@@ -102,7 +113,7 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
 
 
 def on_started(state: Draft) -> None:
-    """Our scheduler runs on the live files, so they are the state from now on."""
+    """Note that our scheduler runs on the live files, so that they are the state from now on."""
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
         gap = BreakCause.EMPTY_START
@@ -150,7 +161,10 @@ def on_scanned(state: Draft, event: Scanned) -> None:
 
 
 def on_copy_looked(state: Draft, event: Scanned) -> None:
-    """A changed copy is repaired before a start, unless it changes after that last check."""
+    """Note whether a copy was edited after its member was elected.
+
+    A changed copy is repaired before a start, unless it changes after that last check.
+    """
     if event.in_use:
         return
     edited = state.role is Role.ELECTED and state.held and event.dirty and not event.missing
@@ -158,7 +172,10 @@ def on_copy_looked(state: Draft, event: Scanned) -> None:
 
 
 def is_emptied_by_cut(state: State, event: Scanned) -> bool:
-    """A power cut can empty a state of few files. If no file is left, no time tells who did it."""
+    """Return whether a power cut has emptied the state, as it can with a state of few files.
+
+    With no file left there is no ctime, so we cannot tell a power cut from a deletion.
+    """
     cut = state.live.cut_before
     if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
         return False
@@ -186,7 +203,7 @@ def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
 
 
 def on_missing(state: Draft) -> None:
-    """The files are gone. Within a leadership, what comes in their place is a break."""
+    """Note that the files are gone. Within a leadership, what comes in their place is a break."""
     record = state.provenance
     if record.phase is Phase.COPY:
         return
@@ -202,7 +219,7 @@ def on_missing(state: Draft) -> None:
 
 
 def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
-    """The live files equal the held version.
+    """Note that the live files equal the held version.
 
     An administrator's changes are one break, however many versions they take.
     """
@@ -217,14 +234,14 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
 
 
 def on_snapshot_failed(state: Draft) -> None:
-    """From now on we cannot tell the last writes of our ended scheduler from anybody else's."""
+    """Note that we can no longer tell the last writes of our ended scheduler from other changes."""
     record = state.provenance
     if record.phase is Phase.RUNNING and state.role is not Role.WRITING:
         state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
 
 
 def on_installed(state: Draft, line: Lineage) -> None:
-    """`line` has replaced the live files; `held` is still the version before."""
+    """Note that `line` has replaced the live files. `held` is still the version before it."""
     record = state.provenance
     if state.writes:  # A repair, or the scheduler has started since.
         phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED

@@ -1,4 +1,4 @@
-"""What a replication daemon stores for its next run. All else may be forgotten.
+"""A replication daemon stores these records for its next run. All else may be forgotten.
 
 Provenance is raft's HardState: it is on disk before the next piece of work begins. The lag record
 is written in the background, because an older one only makes the lag longer.
@@ -11,32 +11,37 @@ from hadelect.core.versions import BreakCause, TermEnd
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 LONG_AGO = Millis(-(10**12))
-FORMER_MEMBER = Name("")  # In a Match: the leader of a term whose seat nobody has now.
+# In a Match, this stands for the leader of a term whose seat nobody has now.
+FORMER_MEMBER = Name("")
 
 # --- Who wrote the live files ---
 
 
 class Phase(Enum):
-    """What has happened to the live files since our scheduler was started on them."""
+    """A phase says what has happened to the live files since our scheduler was started on them."""
 
-    COPY = "copy"  # It never was, or another member's version has replaced them.
-    RUNNING = "running"  # It may have written to them since the held version was taken.
-    ENDED = "ended"  # It has ended. Any later change is somebody else's.
-    EDITED = "edited"  # Somebody else has changed them since; they still are the state.
-    CRASHED = "crashed"  # A power cut has left them, and the held version wins over them.
-    REPLACED = "replaced"  # They were seen missing. What is there now is not the state.
+    # Our scheduler never ran on the files, or another member's version has replaced them.
+    COPY = "copy"
+    # Our scheduler may have written to the files since the held version was taken.
+    RUNNING = "running"
+    ENDED = "ended"  # Our scheduler has ended. Any later change is somebody else's.
+    EDITED = "edited"  # Somebody else has changed the files since. They are still the state.
+    CRASHED = "crashed"  # A power cut has left the files, and the held version wins over them.
+    REPLACED = "replaced"  # The files were seen missing. What is there now is not the state.
 
 
 @frozen_struct
 class Provenance:
-    """The proof that the live files may become a version.
+    """The provenance is the proof that the live files may become a version.
 
     The store adds the boot and the directory for which it holds (provenance_file.py).
     """
 
-    term: Term = NO_TERM  # In which we wrote last. NO_TERM exactly in phase COPY.
+    # `term` is the term in which we wrote last. It is NO_TERM exactly in phase COPY.
+    term: Term = NO_TERM
     phase: Phase = Phase.COPY
-    gap: BreakCause | None = None  # Why the files do not continue the held version, if they do not.
+    # `gap` says why the files do not continue the held version. It is None if they do.
+    gap: BreakCause | None = None
 
 
 # --- How old the held version is ---
@@ -48,28 +53,35 @@ class Confirmation:
 
     at: Millis = LONG_AGO
     term: Term = NO_TERM
-    is_final: bool = False  # The scheduler of that term was gone by then, and writes no more.
+    # `is_final` means that the scheduler of that term was gone by then, and writes no more.
+    is_final: bool = False
 
 
 @frozen_struct
 class Match:
-    """How our copy compares with one member's, as raft's Match. This member has one, too."""
+    """A Match compares our copy with one member's, as in raft. This member has a Match, too."""
 
     name: Name
-    led: Term = NO_TERM  # The last term that it led, as far as we know.
-    copied_until: Millis = LONG_AGO  # The held version has all that the member had at this time.
-    holds: TermEnd | None = None  # The last version of our line that it was seen to hold, …
-    current_until: Millis = LONG_AGO  # … and when that one last had all of our line.
+    led: Term = NO_TERM  # `led` is the last term that the member led, as far as we know.
+    # The held version has all that the member had at the time `copied_until`.
+    copied_until: Millis = LONG_AGO
+    # `holds` is the last version of our line that the member was seen to hold.
+    holds: TermEnd | None = None
+    # `current_until` is when the version `holds` last had all of our line.
+    current_until: Millis = LONG_AGO
 
 
 @frozen_struct
 class LagRecord:
-    """What proves how much of the pool's state the held version has."""
+    """This record proves how much of the pool's state the held version has."""
 
-    confirmed: Confirmation = Confirmation()  # The leader of that term said this while it led.
-    vouched: Confirmation = Confirmation()  # Another member passed this on (hearsay.py).
+    # `confirmed` is what the leader of that term said while it led.
+    confirmed: Confirmation = Confirmation()
+    # `vouched` is what another member passed on (hearsay.py).
+    vouched: Confirmation = Confirmation()
     matches: tuple[Match, ...] = ()
-    left: Confirmation = Confirmation()  # The leader said this after its scheduler had ended.
+    # `left` is what the leader said after its scheduler had ended.
+    left: Confirmation = Confirmation()
     # `cut_ms` is not 0 if a power cut has ended our own scheduler, and the held version has won
     # over the files that were left. It bounds how long the scheduler wrote after that version.
     cut_ms: Millis = Millis(0)
@@ -87,7 +99,7 @@ def with_match(record: LagRecord, new: Match) -> LagRecord:
 
 
 def shifted(record: LagRecord, by_ms: int) -> LagRecord:
-    """The same record on a clock that is `by_ms` ahead."""
+    """Return the same record on a clock that is `by_ms` ahead."""
 
     def moved(at: Millis) -> Millis:
         return at if at == LONG_AGO else Millis(at + by_ms)

@@ -1,4 +1,4 @@
-"""Reports to the peers, to HAD, and to our own next run.
+"""These functions report to the peers, to HAD, and to our own next run.
 
 1. An advert goes to all peers when it changes and as a heartbeat, and at once to a peer that asked.
 2. HAD learns at once whether it may start here, and every second how old the copy is.
@@ -49,7 +49,7 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
 
 
 def advert_of(rules: ReplicationRules, state: State) -> Advert:
-    """Without what changes all the time."""
+    """Return our advert without the fields that change all the time, such as the ages."""
     new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
     settled = state.live.looked and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
@@ -99,7 +99,9 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:
-    """Example: we know that term 257 was led. All HADs lose their records, and elect term 1. No
+    """Return a term above our leader's that makes our copy count as too old, or NO_TERM.
+
+    Example: we know that term 257 was led. All HADs lose their records, and elect term 1. No
     confirmation of that leader covers what 257 wrote, so our lag would grow for ever.
     """
     term, update = terms.foreign_term(state), state.had.update
@@ -108,7 +110,7 @@ def forgotten_term(rules: ReplicationRules, state: State) -> Term:
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
-    """Whether to report although only the lag may have changed.
+    """Return whether to report although only the lag may have changed.
 
     Between reports HAD adds the time that passes (`queries.aged`). So report at once when the lag
     becomes 0, leaves 0, or the leader goes; otherwise at most once in `slow_beat_ms`.
@@ -125,7 +127,11 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 
 def persist(state: Draft) -> None:
-    """Not before the first look of a boot: the stored record says that there was a reboot."""
+    """Store the provenance if it has changed.
+
+    After a reboot this waits for the first Scan, because only the stored record says that there was
+    a reboot.
+    """
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
         state.do(Persist(state.provenance))

@@ -1,4 +1,4 @@
-"""What follows from a piece of work that is done, or that failed."""
+"""These functions handle a piece of work that is done, or that has failed."""
 
 from typing import assert_never
 
@@ -76,7 +76,11 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
 
 
 def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
-    """A write during the look may or may not be in it. Only a leader can go on without knowing."""
+    """Take over the result of a Scan.
+
+    A write during the Scan may or may not be in the result. Only a leader can go on without knowing
+    that.
+    """
     old, writing = state.live, state.role is Role.WRITING
     if event.dirty or not old.touched:
         provenance.on_scanned(state, event)
@@ -97,7 +101,10 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
 
 
 def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Our last scheduler is still dying. We must see its end to know whose later changes are."""
+    """Plan another Scan soon if our last scheduler is still dying.
+
+    We must see its end to know who made later changes.
+    """
     if state.provenance.phase is Phase.RUNNING and state.role is not Role.WRITING and state.clean:
         due = min(state.live.look_due, state.now + rules.slow_beat_ms)
         state.live = replace(state.live, look_due=Millis(due))
@@ -159,7 +166,7 @@ def on_fetched(state: Draft, work: Fetch) -> None:
 
 
 def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
-    """The live files were the held version a moment ago."""
+    """Note that the live files were switched, and so equalled the held version a moment ago."""
     old = state.live
     looked = state.role is Role.WRITING or not old.touched
     at = max(old.checked_at, state.job.since)
@@ -230,10 +237,12 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """A failed snapshot does not prevent a start, but a Scan must confirm that the files exist.
+    """Decide what failed work means for a running Prepare.
 
-    Not so after a power cut: that snapshot first repairs the emptied files, on which a scheduler
-    would crash.
+    A failed snapshot does not prevent a start, but a Scan must confirm that the files exist.
+
+    After a power cut, a failed snapshot does prevent the start. That snapshot first repairs the
+    emptied files, on which a scheduler would crash.
     """
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:

@@ -1,4 +1,4 @@
-"""How much of a disk replication may use, and which saved copies it may delete.
+"""These rules say how much of a disk replication may use, and which saved copies it may delete.
 
 Each disk has a floor: a reserve for everybody else, and room for the scheduler to write its largest
 file anew, as HTCondor does with job_queue.log at every start and stop.
@@ -16,20 +16,20 @@ from enum import Enum
 from hadelect.core.frozen import frozen_struct
 
 MIB = 1 << 20
-RESERVE_SHARE = 32  # The reserve is one part in so many of the disk, …
-MOST_RESERVE = 128 * MIB  # … but not more than so many bytes …
-MOST_RESERVED_FILES = 10_000  # … and so many inodes.
+RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number.
+MOST_RESERVE = 128 * MIB  # The reserve is at most so many bytes.
+MOST_RESERVED_FILES = 10_000  # The reserve is at most so many inodes.
 LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny disk.
 
 
 @frozen_struct
 class Disk:
-    """A file system that holds STATE_FILE or HAD_STATE_DIR. Sizes are in bytes."""
+    """This describes a file system that holds STATE_FILE or HAD_STATE_DIR. Sizes are in bytes."""
 
     size: int
     free: int
-    largest_file: int = 0  # This is 0 if no part of the state is on this disk.
-    inodes: int = 0  # This is 0 if the file system has no limit.
+    largest_file: int = 0  # `largest_file` is 0 if no part of the state is on this disk.
+    inodes: int = 0  # `inodes` is 0 if the file system has no limit.
     free_inodes: int = 0
 
     @property
@@ -42,7 +42,7 @@ class Disk:
 
     @property
     def ample(self) -> int:
-        """The member warns while less than this is free."""
+        """Return the number of free bytes below which the member warns."""
         return self.floor + max(self.reserve, self.largest_file)
 
 
@@ -82,12 +82,12 @@ def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
 # --- Saved copies that hadelect deletes although there is room ---
 
 NEWEST_KEPT = 3  # So many leftovers stay, and so many copies of drills.
-PRECAUTIONS_BYTES = 64 * MIB  # All precautions together take so much, …
-LEAST_BYTES = MIB  # … and each counts as at least so much.
+PRECAUTIONS_BYTES = 64 * MIB  # All precautions together take at most so many bytes.
+LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
 
 
 class Series(Enum):
-    """Saved copies without an alarm that are made again and again."""
+    """A series is a kind of saved copy that has no alarm and is made again and again."""
 
     LEFTOVER = "leftover"
     DRILL = "drill"

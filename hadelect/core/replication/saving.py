@@ -1,4 +1,4 @@
-"""What is saved before it is replaced, and whether an operator must look at it.
+"""These rules say what is saved before it is replaced, and whether an operator must look at it.
 
 Whatever is replaced by something that does not continue it is saved first. accidents.py says what
 counts as such under a running scheduler, and room.py says how much room the copies may take.
@@ -45,12 +45,15 @@ def after_last_write(how: Save, written_ms: float) -> Save:
 
 
 def before_break(cause: BreakCause) -> Save:
-    """How a version is saved that a break with this cause replaces."""
+    """Return how to save a version that a break with this cause replaces."""
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
 def of_held(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
-    """How the held version is saved before `line` replaces it; None if it need not be."""
+    """Return how to save the held version before `line` replaces it.
+
+    Return None if it need not be saved.
+    """
     held = state.held
     if held is None or held.version.digest == line.version.digest:
         return None
@@ -68,7 +71,7 @@ def is_adopted_since(line: Lineage, held: Lineage) -> bool:
 
 
 def missed_term(line: Lineage, held: Lineage) -> bool:
-    """Whether `line` comes from a copy that had no version of the held one's term.
+    """Return whether `line` comes from a copy that had no version of the held one's term.
 
     Example: cm3 adopts its files alone, as 66.1. Then cm2 leads term 65 for a day. The operator
     did not mean to replace that day.
@@ -78,7 +81,10 @@ def missed_term(line: Lineage, held: Lineage) -> bool:
 
 
 def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
-    """How the live files are saved before `line` replaces them; None if they are the held one."""
+    """Return how to save the live files before `line` replaces them.
+
+    Return None if they equal the held version.
+    """
     if not state.live.dirty:
         return None
     mine, record = state.version, state.provenance
@@ -105,13 +111,13 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
 
 
 def continue_held(state: State) -> bool:
-    """Whether the live files are the held version and our scheduler's last writes."""
+    """Return whether the live files are the held version plus our scheduler's last writes."""
     record = state.provenance
     unbroken = record.gap in {None, BreakCause.UNWATCHED} and not state.live.missing
     return provenance.are_ours(state) and record.phase is Phase.RUNNING and unbroken
 
 
 def begins_with_adoption(line: Lineage) -> bool:
-    """Whether an operator has chosen the first files of this pool, and not long ago."""
+    """Return whether an operator has chosen the first files of this pool, and not long ago."""
     first = line.last_break
     return first is not None and first.cause is BreakCause.ADOPTED and len(line.ends) <= 1

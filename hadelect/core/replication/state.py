@@ -1,4 +1,7 @@
-"""The rules of one replication daemon (configuration and constants), and all that it knows."""
+"""This file defines the rules of one replication daemon, and all that the daemon knows.
+
+The rules are its configuration and its constants.
+"""
 
 from enum import Enum
 from functools import cached_property
@@ -16,25 +19,37 @@ from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
 @frozen_struct
 class ReplicationRules:
-    """Durations are in milliseconds."""
+    """The rules name the members and set the times. Durations are in milliseconds."""
 
-    me: Name  # The HAD_LIST entry of this machine: daemons know each other by their members' names.
-    members: tuple[Name, ...]  # Of the pool, in their order; witnesses have no state.
-    seats: tuple[int, ...] = ()  # Of each member, as in PoolSettings; empty = as in `members`.
-    interval_ms: Millis = Millis(300_000)  # REPLICATION_INTERVAL: between full comparisons.
-    max_lag_ms: Millis = Millis(300_000)  # REPLICATION_MAX_LAG: more is lost only with consent.
-    flush_ms: Millis = Millis(30_000)  # REPLICATION_FLUSH_TIMEOUT.
+    # `me` is this machine's entry in HAD_LIST. Daemons know each other by their members' names.
+    me: Name
+    # `members` lists the pool's members in their order, without witnesses, which have no state.
+    members: tuple[Name, ...]
+    # `seats` has the seat of each member, as in PoolSettings. If it is empty, the seats follow the
+    # order of `members`.
+    seats: tuple[int, ...] = ()
+    # `interval_ms` is REPLICATION_INTERVAL, the time between two full comparisons.
+    interval_ms: Millis = Millis(300_000)
+    # `max_lag_ms` is REPLICATION_MAX_LAG. A start loses more than this only with consent.
+    max_lag_ms: Millis = Millis(300_000)
+    flush_ms: Millis = Millis(30_000)  # `flush_ms` is REPLICATION_FLUSH_TIMEOUT.
 
-    # Fixed by the protocol.
-    beat_ms: Millis = Millis(500)  # Between two adverts of a leader.
-    slow_beat_ms: Millis = Millis(1_000)  # Between two adverts of others, or two lag reports.
-    silent_ms: Millis = Millis(3_000)  # A peer not heard for so long is out of reach.
-    patience_ms: Millis = Millis(2_000)  # How long a new leader waits for its peers' answers.
-    note_ms: Millis = Millis(10_000)  # Between two notes for the next run.
-    young_ms: Millis = Millis(5_000)  # A new daemon waits so long for all its peers to be heard.
-    soon_ms: Millis = Millis(10_000)  # From a scheduler's start to one full comparison.
-    retry_ms: Millis = Millis(500)  # After a failure; doubles …
-    retry_longest_ms: Millis = Millis(10_000)  # … up to this.
+    # The protocol fixes the following times.
+    beat_ms: Millis = Millis(500)  # `beat_ms` is the time between two adverts of a leader.
+    # `slow_beat_ms` is the time between two adverts of other members, and between two reports of
+    # the lag.
+    slow_beat_ms: Millis = Millis(1_000)
+    silent_ms: Millis = Millis(3_000)  # A peer that is not heard for `silent_ms` is out of reach.
+    # `patience_ms` is how long a new leader waits for its peers' answers.
+    patience_ms: Millis = Millis(2_000)
+    note_ms: Millis = Millis(10_000)  # `note_ms` is the time between two notes for the next run.
+    # `young_ms` is how long a new daemon waits to hear all its peers.
+    young_ms: Millis = Millis(5_000)
+    # `soon_ms` is the time from a scheduler's start to one full comparison.
+    soon_ms: Millis = Millis(10_000)
+    # `retry_ms` is the wait after a failure. It doubles with each further failure.
+    retry_ms: Millis = Millis(500)
+    retry_longest_ms: Millis = Millis(10_000)  # `retry_longest_ms` is the limit of that wait.
 
     @cached_property
     def peers(self) -> tuple[Name, ...]:
@@ -47,31 +62,31 @@ class ReplicationRules:
 
     @property
     def seat(self) -> int:
-        """Of this member."""
+        """Return the seat of this member."""
         return next(seat for seat, name in self._by_seat.items() if name == self.me)
 
     def leader_of(self, term: Term) -> Name | None:
-        """The only member that may lead this term, given by the term's remainder."""
+        """Return the only member that may lead this term. The term's remainder is its seat."""
         return self._by_seat.get(term % TERM_STRIDE)
 
     def wrote(self, version: Version) -> bool:
-        """Whether it was taken here."""
+        """Return whether that version was taken on this member."""
         return self.leads(version.term)
 
     def leads(self, term: Term) -> bool:
-        """Whether that term is one of this member's."""
+        """Return whether that term is one of this member's."""
         return self.leader_of(term) == self.me
 
 
 # --- State ---
 #
-# Frozen and hashable, like the election's: it can be diffed, replayed and searched.
+# The state is frozen and hashable, like the election's: it can be diffed, replayed and searched.
 
 
 class Role(Enum):
-    """What the daemon is doing for its member."""
+    """The role says what the daemon is doing for its member."""
 
-    STANDBY = "standby"  # It keeps its copy up to date.
+    STANDBY = "standby"  # The daemon keeps its copy up to date.
     ELECTED = "elected"  # The member leads, and may start its scheduler at any moment.
     PREPARING = "preparing"  # HAD waits until the newest state is in the live files.
     WRITING = "writing"  # The scheduler runs, and its writes become versions.
@@ -81,111 +96,136 @@ class Role(Enum):
 
 @frozen_struct
 class Peer:
-    """Another replication daemon, as last heard."""
+    """This is what we last heard of another replication daemon."""
 
     name: Name
-    up: bool = False  # Its stream is open.
-    trouble: str = "not reached yet"  # Why it is not.
-    heard_at: Millis = LONG_AGO  # Or since when its stream is open, if it has said nothing yet.
-    usual: Millis | None = None  # The shortest time from `sent_at` to arrival on this stream.
-    advert: Advert | None = None  # None: nothing yet on this stream.
-    asked: int = 0  # The highest `asks` that we had from it on this stream.
-    owed: bool = False  # It must get an advert at once.
-    avoid_until: Millis = LONG_AGO  # Nothing is fetched from it before then …
-    failures: int = 0  # … because so many transfers in a row failed …
-    because: str = ""  # … the first of them with this message.
+    up: bool = False  # `up` means that the stream to the peer is open.
+    trouble: str = "not reached yet"  # `trouble` says why the stream is not open.
+    # `heard_at` is when the peer was last heard. If it has said nothing yet, this is when its
+    # stream opened.
+    heard_at: Millis = LONG_AGO
+    # `usual` is the shortest time from `sent_at` to arrival on this stream.
+    usual: Millis | None = None
+    advert: Advert | None = None  # `advert` is None until the first advert comes on this stream.
+    asked: int = 0  # `asked` is the highest `asks` that the peer has sent on this stream.
+    owed: bool = False  # `owed` means that the peer must get an advert at once.
+    avoid_until: Millis = LONG_AGO  # Nothing is fetched from the peer before `avoid_until`.
+    failures: int = 0  # `failures` counts the transfers from the peer that have failed in a row.
+    # `because` is the message of the last failure. A repeat that differs only in digits does not
+    # replace it.
+    because: str = ""
 
 
 @frozen_struct
 class Live:
-    """Our knowledge of the live files."""
+    """This is what we know of the live files."""
 
-    looked: bool = False  # Compared fully in this run, and after the last write on a standby.
-    dirty: bool = False  # They differ from `held`, or may.
-    due: bool = False  # It is time for a snapshot.
-    touched: bool = False  # Written to since the work under way began.
-    missing: str = ""  # A message if files that once existed are missing or empty.
-    other_directory: bool = False  # They are not where `held` was: another disk is mounted.
-    checked_at: Millis = LONG_AGO  # Every write before this instant has been noticed.
-    idle: bool = False  # A check after the last new version has found no write.
-    look_due: Millis = LONG_AGO  # The next full comparison.
-    # Only until the first look of a boot. Changes before this instant are a power cut's.
+    # `looked` means that the files were compared fully in this run. On a standby, that comparison
+    # must be later than the last write.
+    looked: bool = False
+    dirty: bool = False  # `dirty` means that the files differ from `held`, or may differ.
+    due: bool = False  # `due` means that it is time for a snapshot.
+    # `touched` means that the files were written since the running work began.
+    touched: bool = False
+    missing: str = ""  # `missing` is a message if files that once existed are missing or empty.
+    # `other_directory` means that the files are not where `held` was, because another disk is
+    # mounted.
+    other_directory: bool = False
+    checked_at: Millis = LONG_AGO  # Every write before `checked_at` has been noticed.
+    idle: bool = False  # `idle` means that a check after the last new version has found no write.
+    look_due: Millis = LONG_AGO  # `look_due` is when the next full comparison is due.
+    # Changes before `cut_before` count as those of a power cut. The field is set only until the
+    # first Scan after a reboot.
     cut_before: Millis | None = None
 
 
 @frozen_struct
 class Preparing:
-    """A running Prepare: the new leader waits for its state."""
+    """This describes a running Prepare, in which the new leader waits for its state."""
 
     id: int
-    ask: int  # The value of `asks` that the peers must echo.
-    until: Millis  # The deadline for their answers.
-    before: int = 0  # The id of the last earlier work; if that fails, it is retried.
-    without: tuple[Name, ...] = ()  # The peers from which a fetch failed …
-    because: str = ""  # … the last of them for this reason.
-    broken: str = ""  # Why our own store could not restore the held version.
-    snapped: bool = False  # The snapshot of the last scheduler's writes is done, or failed.
+    ask: int  # `ask` is the value of `asks` that the peers must echo.
+    until: Millis  # `until` is the deadline for the peers' answers.
+    # `before` is the id of the last work that began before the Prepare. If that work fails, it is
+    # retried.
+    before: int = 0
+    without: tuple[Name, ...] = ()  # `without` names the peers from which a fetch has failed.
+    because: str = ""  # `because` says why the last of those fetches failed.
+    broken: str = ""  # `broken` says why our own store could not restore the held version.
+    # `snapped` means that the snapshot of the last scheduler's writes is done, or has failed.
+    snapped: bool = False
 
 
 @frozen_struct
 class Flushing:
-    """A running Flush: the leader waits until another member has its last writes."""
+    """This describes a running Flush. The leader waits until another member has its last writes."""
 
     id: int
     term: Term
     successor: Name | None
     since: Millis
-    before: int  # The id of the last earlier work, which may lack the last write.
-    snapped: bool = False  # The last write is in `held`.
-    patience_ms: Millis | None = None  # As in Flush.
+    # `before` is the id of the last work that began before the Flush. That work may lack the last
+    # write.
+    before: int
+    snapped: bool = False  # `snapped` means that the last write is in `held`.
+    patience_ms: Millis | None = None  # `patience_ms` has the same meaning as in Flush.
 
 
 @frozen_struct
 class Had:
-    """Our own HAD: what it said last, and what it waits for."""
+    """This is what our own HAD said last, and what it waits for."""
 
     update: LeaderUpdate = LeaderUpdate(None)
-    named: Term = NO_TERM  # The last leadership that it named since it connected: it sees its end.
-    # It is not connected. This member may still lead, and HAD may come back until this instant.
+    # `named` is the last term that HAD reported on this connection. Our own term counts only after
+    # a start. We trust HAD's word that a leadership has ended only up to this term.
+    named: Term = NO_TERM
+    # `away_until` is set while HAD is not connected. Until that instant HAD may come back, and this
+    # member may still lead.
     away_until: Millis = LONG_AGO
     preparing: Preparing | None = None
-    refused: str = ""  # Why the last Prepare of this leadership failed: said once.
-    given_up: Version | None = None  # The last Prepare reported this version as lost.
+    # `refused` says why the last Prepare of this leadership failed, so that the reason is logged
+    # only once.
+    refused: str = ""
+    # `given_up` is the version that the last Prepare reported as lost.
+    given_up: Version | None = None
     flushing: Flushing | None = None
-    flushed: bool = False  # The scheduler is dead, and its last write is in `held`.
+    # `flushed` means that the scheduler is dead, and its last write is in `held`.
+    flushed: bool = False
 
 
 @frozen_struct
 class Job:
-    """The work on files: the piece that runs, and how the last ones went."""
+    """This describes the work on files: the piece that runs, and how the last pieces went."""
 
     work: Work | None = None
-    since: Millis = LONG_AGO  # When it began.
-    covers: Millis = LONG_AGO  # It includes all writes before this instant.
-    unwanted: bool = False  # It was cancelled.
-    percent: int | None = None  # How far it is, if it is a long Fetch.
-    serial: int = 0  # The id of the last work of this run.
-    again_at: Millis = LONG_AGO  # No work on our own files before then …
-    failures: int = 0  # … because so many pieces in a row failed, …
-    trouble: str = ""  # … for this reason.
-    lacks_room: bool = False  # The last of them had no room to save what it replaces.
-    saved_at: tuple[Millis, ...] = ()  # When the last few installations saved something.
+    since: Millis = LONG_AGO  # `since` is when the work began.
+    covers: Millis = LONG_AGO  # The work includes all writes before `covers`.
+    unwanted: bool = False  # `unwanted` means that the work was cancelled.
+    percent: int | None = None  # `percent` says how far the work is, if it is a long Fetch.
+    serial: int = 0  # `serial` is the id of the last work of this run.
+    again_at: Millis = LONG_AGO  # No work on our own files begins before `again_at`.
+    failures: int = 0  # `failures` counts the pieces of work that have failed in a row.
+    trouble: str = ""  # `trouble` says why the last piece failed.
+    # `lacks_room` means that the last failed piece had no room to save what it replaces.
+    lacks_room: bool = False
+    # `saved_at` says when the last few installations saved something.
+    saved_at: tuple[Millis, ...] = ()
     # `whole` is the last version before a deletion, if the held one was taken in the middle of it.
     whole: Version | None = None
 
 
 @frozen_struct
 class Consent:
-    """An operator's reasons for what he has accepted; or empty."""
+    """Each field is the reason that an operator gave for a consent, or "" without that consent."""
 
-    loss: str = ""  # The next start may lack changes.
-    empty: str = ""  # The next start may be without state.
-    unsaved: str = ""  # The next replacement need not be saved if there is no room.
+    loss: str = ""  # `loss` lets the next start lack changes.
+    empty: str = ""  # `empty` lets the next start go on without a state.
+    unsaved: str = ""  # `unsaved` lets the next replacement go on if there is no room to save.
 
 
 @frozen_struct
 class Terms:
-    """The leaderships in which a scheduler ran, as far as this daemon knows (terms.py)."""
+    """This records the leaderships in which a scheduler ran, as far as we know (terms.py)."""
 
     # `last_start` is the highest term in which a scheduler may have written. It never falls.
     last_start: Term = NO_TERM
@@ -198,16 +238,19 @@ class Terms:
 
 @frozen_struct
 class Leadership:
-    """Whether somebody may be writing. The lag stands still while nobody is."""
+    """This records whether somebody may be writing. The lag stands still while nobody is."""
 
-    exists: bool = False  # The pool has a leader that may write.
-    lost_at: Millis = LONG_AGO  # Otherwise: since when it has none.
-    end_seen: bool = False  # `lost_at` is a known end of a leadership, not just this run's start.
-    own_end: Millis = LONG_AGO  # When our last scheduler was gone, if this run saw that.
+    exists: bool = False  # `exists` means that the pool has a leader that may write.
+    lost_at: Millis = LONG_AGO  # If there is no such leader, `lost_at` says since when.
+    # `end_seen` means that `lost_at` is a known end of a leadership, not just the start of this
+    # run.
+    end_seen: bool = False
+    # `own_end` is when our last scheduler was gone, if this run saw that.
+    own_end: Millis = LONG_AGO
 
 
 class Source(Enum):
-    """Who has said how current a version is."""
+    """A source tells who has said how current a version is."""
 
     LEADER = "leader"  # The leader said it while its scheduler could write.
     LAST_LEADER = "last leader"  # The leader said it after its leadership.
@@ -217,23 +260,24 @@ class Source(Enum):
 
 @frozen_struct
 class Claim:
-    """What a peer's advert proves once we hold `line`. Times are on our clock."""
+    """A claim is what a peer's advert proves once we hold `line`. Times are on our clock."""
 
     peer: Name
     line: Lineage
-    complete_at: Millis  # `line` had all that the peer had then.
-    current_at: Millis  # `line` had all of the pool's state then, …
-    knows: Term  # … if nobody led after this term.
+    complete_at: Millis  # At `complete_at`, `line` had all that the peer had.
+    # At `current_at`, `line` had all of the pool's state, unless somebody led after `knows`.
+    current_at: Millis
+    knows: Term  # `knows` is the last leadership that `current_at` takes into account.
     source: Source
 
 
 @frozen_struct
 class Sent:
-    """What the peers, HAD and the disk were told last, and when they are told again."""
+    """This is what the peers, HAD and the disk were told last, and when they are told again."""
 
-    advert: Advert | None = None  # Without ages and `echoes`.
+    advert: Advert | None = None  # `advert` is stored without its ages and `echoes`.
     advert_due: Millis = LONG_AGO
-    asks: int = 0  # Counts our questions to the peers.
+    asks: int = 0  # `asks` counts our questions to the peers.
     report: Replica | None = None
     report_due: Millis = LONG_AGO
     # `note` has what the last note said: the version that we lack, the last term whose writes we
@@ -244,29 +288,33 @@ class Sent:
 
 
 class State(Frozen):
-    now: Millis  # Of the last step.
-    began: Millis  # When this run began.
+    now: Millis  # `now` is the time of the last step.
+    began: Millis  # `began` is when this run began.
     peers: tuple[Peer, ...]
 
-    # On disk.
-    held: Lineage | None  # The last version installed in the live files or taken of them.
-    received: Lineage | None  # Fetched, not installed yet.
-    known: Version | None  # The newest version ever heard of.
+    # These fields are on disk, too.
+    # `held` is the last version that was installed in the live files or taken of them.
+    held: Lineage | None
+    received: Lineage | None  # `received` is a version that is fetched, but not installed yet.
+    known: Version | None  # `known` is the newest version that we have ever heard of.
     provenance: Provenance
     lag: LagRecord
     terms: Terms
 
-    # Of this run.
+    # These fields last only for this run.
     live: Live
     had: Had
     leadership: Leadership
     sent: Sent
     job: Job = Job()
-    torn: bool = False  # The held version can no longer be rebuilt from this disk.
-    claims: tuple[Claim, ...] = ()  # About versions that we may yet install.
+    # `torn` means that the held version can no longer be rebuilt from this disk.
+    torn: bool = False
+    claims: tuple[Claim, ...] = ()  # `claims` are about versions that we may still install.
     consent: Consent = Consent()
-    restoring: AskRestore | None = None  # Is answered when it is done.
-    shares_with: tuple[Name, ...] = ()  # Members whose live files are ours, too.
+    # `restoring` is an operator's request, which is answered when it is done.
+    restoring: AskRestore | None = None
+    # `shares_with` names the members whose live files are also ours.
+    shares_with: tuple[Name, ...] = ()
     warned: tuple[Warned, ...] = ()
 
     @property
@@ -286,17 +334,17 @@ class State(Frozen):
 
     @property
     def writes(self) -> bool:
-        """A scheduler was started on the live files in the current leadership."""
+        """Return whether a scheduler was started on the live files in the current leadership."""
         return self.had.update.leads and self.had.update.started
 
     @property
     def orphaned(self) -> bool:
-        """HAD is away, but a scheduler may still write to the live files."""
+        """Return whether HAD is away, but a scheduler may still write to the live files."""
         return self.now < self.had.away_until
 
     @property
     def clean(self) -> bool:
-        """The live files are known to equal the held version."""
+        """Return whether the live files are known to equal the held version."""
         return self.live.looked and not self.live.dirty
 
     @property
@@ -314,12 +362,16 @@ class Decision:
 
 
 class Draft(State, frozen=False):
-    """The state while one step changes it, and the effects so far. It never leaves that step.
+    """A draft is the state while one step changes it, together with the effects so far.
+
+    It never leaves that step.
 
     A function that takes a Draft may change it; one that takes a State only reads.
     """
 
-    effects: tuple[Effect, ...] = ()  # Its only own field: `decision` cuts off the last one.
+    # `effects` must stay the only field that Draft adds, because `decision` cuts off the last
+    # field.
+    effects: tuple[Effect, ...] = ()
 
     @classmethod
     def of(cls, state: State) -> Self:
@@ -332,7 +384,7 @@ class Draft(State, frozen=False):
         self.effects += effects
 
     def tell(self, matter: Matter, words: str, version: Version | None = None) -> None:
-        """A line for the log."""
+        """Add a line to the log."""
         self.do(Emit(matter, words, version))
 
     def warn(self, matter: Matter, words: str, version: Version | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Tracks in which terms a scheduler was started, and whether a leader may be writing now.
+"""These functions track in which terms a scheduler was started, and whether one may write now.
 
 Our own HAD knows the starts from the voters' state mark (core/marks.py). Adverts and versions are
 evidence, too: they matter where the members have lost their records.
@@ -55,7 +55,7 @@ def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
 
 
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
-    """A peer or HAD knows of that version, so a scheduler was started in its term."""
+    """Note that a peer or HAD knows of that version, so a scheduler was started in its term."""
     if version is not None:
         lines.learn_version(state, version)
         on_started(rules, state, version.term)

@@ -1,4 +1,4 @@
-"""Decides whether a scheduler could start on the live files now, and what is wrong if not.
+"""The verdict says whether a scheduler could start on the live files now, and if not, why.
 
 HAD hears the verdict in every report. A problem makes its member unfit to stand for leader. A copy
 that is ready gets the permit to start without any further work (prepare.py).
@@ -76,7 +76,7 @@ def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
 
 
 def must_repair(state: State) -> bool:
-    """Whether the live files are not the state, though a version is held."""
+    """Return whether a version is held, but the live files are not the state."""
     changed = state.live.dirty and not provenance.are_ours(state)
     return state.held is not None and bool(changed or state.live.missing)
 
@@ -134,14 +134,17 @@ def stale(state: State, *, lacks: bool) -> str:
 
 
 def way_out(state: State) -> str:
-    """The remedy, if there is no leader that could update our copy."""
+    """Return the remedy for a copy that is too old, or "" if a leader could update the copy."""
     if state.leadership.exists:
         return ""
     return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
 
 
 def how_to_go_on(state: State) -> str:
-    """The remedy if the live files are not the state and cannot be repaired, after a semicolon."""
+    """Return the remedy if the live files are not the state and cannot be repaired.
+
+    The text begins with a semicolon, or is empty.
+    """
     if state.live.missing and state.role is Role.WRITING:
         whole = state.job.whole or state.version
         return f"; `hadelect state restore {whole} --reason WHY` brings it back"

@@ -1,4 +1,4 @@
-"""Chooses the next piece of work on the files, one at a time.
+"""These functions choose the next piece of work on the files, one at a time.
 
 A leader whose scheduler runs takes versions. A new leader prepares the start (prepare.py).
 Every other member brings its copy up to date:
@@ -34,8 +34,11 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
 
-MOST_SAVES = 3  # Per REPLICATION_INTERVAL, so that writes on a standby cannot fill the disk.
-TRIES = 3  # Attempts; after so many failed last snapshots the files are saved instead.
+# After so many saves in one REPLICATION_INTERVAL a standby waits, so that writes on it cannot fill
+# the disk.
+MOST_SAVES = 3
+# Work is tried so often. After so many failed last snapshots the files are saved instead.
+TRIES = 3
 
 
 def begin(state: Draft, make: Make) -> None:
@@ -119,7 +122,10 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
-    """In a pause, an administrator may work on the leader's files."""
+    """Return the next work of a leader whose scheduler has ended.
+
+    In a pause, an administrator may work on the leader's files.
+    """
     if not state.live.looked or state.now >= state.live.look_due:
         return look(state)
     take = provenance.has_unsaved_writes(state) and state.live.due
@@ -127,7 +133,7 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
-    """The scheduler has ended: take a full snapshot of its files."""
+    """Return the next work towards a full snapshot of what the ended scheduler has left."""
     if not state.live.looked and state.provenance.phase is not Phase.RUNNING:
         return look(state)
     if not provenance.are_ours(state):
@@ -136,7 +142,11 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def mark(rules: ReplicationRules, state: State) -> Make | None:
-    """The first version of a leadership, or the first after those of an earlier run in it."""
+    """Return the OpenTerm that is due, or None.
+
+    It makes the first version of a leadership, or the first one after those that an earlier run
+    took in that leadership.
+    """
     term = state.provenance.term
     onto = lines.line_to_continue(rules, state, term)
     if state.held is None or onto is None or state.provenance.gap or state.job.failures:
@@ -173,7 +183,10 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
-    """Whether to make a version of them. A break waits: it is needless if another has led since."""
+    """Return whether to make a version of our own files now.
+
+    A break waits for the peers' adverts, because it is needless if another member has led since.
+    """
     if not provenance.has_unsaved_writes(state):
         return False
     superseded = lines.best(rules, state)[1] is not None
@@ -202,7 +215,11 @@ def after_planned_end(state: State, save: Save | None, term: Term) -> Save | Non
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, line: Lineage) -> Make | None:
-    """Wait while a leader may be about to go on with our files, or a stranger keeps writing."""
+    """Return the installation of `line`, or None if it must wait.
+
+    An installation that has to save something waits while a leader may be about to go on with our
+    files, or while a stranger keeps writing to them.
+    """
     loses = saving.of_live(rules, state, line) or saving.of_held(rules, state, line)
     may_go_on = state.orphaned and not state.live.missing
     again = state.live.dirty and saves_too_often(rules, state)
@@ -252,7 +269,7 @@ def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
-    """One of ours that is not below any known one, so that the new version is the newest.
+    """Return a term of ours that is not below any known one, so that the new version is newest.
 
     The next leader's versions carry a higher term still (core/replica_gate.py).
     """
@@ -262,5 +279,5 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:
-    """The wait after so many failures in a row."""
+    """Return how long to wait after so many failures in a row."""
     return Millis(min(rules.retry_ms << min(failures - 1, 16), rules.retry_longest_ms))
