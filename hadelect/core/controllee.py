@@ -262,15 +262,22 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
         state.restart_at = None
     elif is_idle(state):
         restart_after_pause(state)
+    elif state.leading.stays_stopped:
+        restart_after_stop(state)
     elif state.controllee.state is ControlleeState.RUNNING and state.check.due is None:
         commands.start_probing(rules, state)
 
 
 def restart_after_pause(state: Draft) -> None:
     """An administrator may have worked on the state files meanwhile."""
+    restart_after_stop(state)
+    state.restart_at = state.now
+
+
+def restart_after_stop(state: Draft) -> None:
+    """Let the scheduler start again, with a new permit, once an operator's stop has ended it."""
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.NONE, stays_stopped=False)
-    state.restart_at = state.now
 
 
 def pause_before(restart_number: int) -> int:
@@ -359,6 +366,10 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
     """
     if asked.stop_only:
         on_stop(rules, state, asked)
+        return
+    if state.leading and state.leading.stays_stopped and not is_idle(state) and not state.leaving:
+        restart_after_stop(state)
+        state.answer(asked.id, f"{rules.me} restarts {rules.identity.controllee}", ok=True)
         return
     if refusal := restart_refusal(rules, state):
         state.answer(asked.id, refusal, ok=False)
@@ -531,17 +542,17 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
         state.hooks = replace(state.hooks, failed=(run.errand, run.id))
         state.warn(Kind.HOOK_FAILED, hook=run.errand.value, because=ran.because)
     if run.errand is CommandKind.PRE_START:
-        before_start(rules, state, run, ran)
+        before_start(rules, state, ran)
     elif run.errand is CommandKind.PRE_STOP:
         before_stop(state)
 
 
-def before_start(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+def before_start(rules: Rules, state: Draft, ran: CommandFinished) -> None:
     """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
     else:
-        replica_gate.after_hook(rules, state, run.cause, run.old)
+        replica_gate.after_hook(rules, state)
 
 
 def before_stop(state: Draft) -> None:

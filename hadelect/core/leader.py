@@ -36,7 +36,7 @@ from hadelect.core.queries import (
 )
 from hadelect.core.roles import change_role
 from hadelect.core.state import Candidacy, Draft, LeaderState, State
-from hadelect.core.versions import StateMark
+from hadelect.core.versions import UNREPLICATED, StateMark
 from hadelect.core.vocabulary import (
     LOCK,
     MAX_TERM,
@@ -78,7 +78,7 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     replica_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
     # Written because others may ask after a power cut which term was led.
-    mark = state.record.mark if state.replica else StateMark(state.term)
+    mark = state.record.mark if state.replica else StateMark(state.term, 0, UNREPLICATED)
     state.persist(replace(state.record, led=state.term, mark=mark))
     say_alive(rules, state)
 

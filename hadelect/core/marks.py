@@ -5,8 +5,8 @@
 2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
    mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So the
    winner knows of every start, and a leader without a mark has never started.
-3. A leader that replicates nothing, or runs an earlier release, may start at once. Its followers
-   therefore store a mark without an id for its term.
+3. A leader that replicates nothing starts at once, so it marks its election. A leader of an earlier
+   release writes no mark, so its followers store one without an id for its term.
 4. In mode none, in a pool of one, in a hold, and beside a voter of an earlier release, rule 2 does
    not hold. There every leadership counts as a start, unless its leader says otherwise.
 
@@ -147,7 +147,8 @@ def at_boot(rules: Rules, record: Record) -> Record:
         return replace(record, mark=StateMark(record.led), planned_end=planned_end)
     may_be_lost = led_last and not record.clean and not needs_voters(rules)
     if may_be_lost and record.led > record.mark.term:
-        return replace(record, mark=StateMark(record.led))
+        state_id = record.mark.state_id if record.mark.names_state else ""
+        return replace(record, mark=StateMark(record.led, 0, state_id))
     return record
 
 
@@ -163,6 +164,6 @@ def with_mark_of(record: Record, alive: Alive) -> Record:
 def on_stored(rules: Rules, state: Draft) -> None:
     """Tell the leader at once that its mark is on our disk: its scheduler may wait for that."""
     mark = state.record.mark
-    if mark is not None and mark.state_id and state.leader in rules.peers:
+    if mark is not None and mark.names_state and state.leader in rules.peers:
         assert state.leader is not None
         state.do(Send(state.leader, Report(standing_of(rules, state, state.now))))

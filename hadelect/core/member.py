@@ -233,6 +233,7 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
 
 def keep_marked(rules: Rules, state: Draft) -> None:
     """Send a new state mark to the voters at once, and start the scheduler when they have it."""
+    replica_gate.ask_again_if_outdated(rules, state)
     if replica_gate.mark_start(rules, state):
         leader.say_alive(rules, state)
     replica_gate.start_if_marked(rules, state)

@@ -97,20 +97,25 @@ def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.GIVEN)
     if not commands.begin_start(rules, state, cause, old):
-        after_hook(rules, state, cause, old)
+        after_hook(rules, state)
 
 
-def after_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    """Start the scheduler. A first start waits for its mark, and begins anew if it is outdated."""
-    leading = state.leading
-    assert leading is not None
-    if state.replica is None or leading.started:
+def after_hook(rules: Rules, state: Draft) -> None:
+    """Start the scheduler. The first start of a leadership waits for its mark."""
+    assert state.leading is not None
+    if state.replica is None or state.leading.started:
         commands.start_now(rules, state)
-    elif heard_of_newer(state):
-        state.leading = replace(leading, permit=Permit.NONE)
-        start(rules, state, cause, old)
     else:
         state.gate = Gate(awaits_mark=True)
+
+
+def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
+    """Begin a first start anew if we have heard of a newer version since the permit."""
+    leading = state.leading
+    assert leading is not None
+    if state.gate.awaits_mark and heard_of_newer(state):
+        state.leading = replace(leading, permit=Permit.NONE)
+        start(rules, state, leading.cause, leading.old)
 
 
 def heard_of_newer(state: State) -> bool:
@@ -143,8 +148,9 @@ def mark_start(rules: Rules, state: Draft) -> bool:
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
     """Return the pool's id for a copy of an earlier release, or a new id for a new state."""
-    pools = marks.newest(state).state_id if mine.version else ""
-    return pools or leading.secret_hash[:STATE_ID_DIGITS]
+    pools = marks.newest(state)
+    is_pools = mine.version is not None and pools.names_state
+    return pools.state_id if is_pools else leading.secret_hash[:STATE_ID_DIGITS]
 
 
 def start_if_marked(rules: Rules, state: Draft) -> None:

@@ -117,9 +117,15 @@ class StateMark:
         """Return the key by which marks are ordered."""
         return self.term, self.number
 
+    @property
+    def names_state(self) -> bool:
+        """Return whether the mark has the id of a replicated state."""
+        return self.state_id not in {"", UNREPLICATED}
+
 
 NO_MARK = StateMark(NO_TERM)  # No scheduler was ever started.
 STATE_ID_DIGITS = 16
+UNREPLICATED = "0" * STATE_ID_DIGITS  # A leader that replicates nothing marks its state so.
 
 
 @frozen_struct
@@ -254,7 +260,7 @@ def is_marked_state(line: Lineage, mark: StateMark) -> bool:
     If the line or the mark has no id, nothing speaks against it.
     """
     origin = line.origin
-    if origin is None or not mark.state_id:
+    if origin is None or not mark.names_state:
         return True
     return origin.state_id == mark.state_id or origin.replaces >= mark.term
 

@@ -10,7 +10,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.lock import Claim, Lock
 from hadelect.core.messages import Alive, Report, Vote, VoteRequest
 from hadelect.core.replica_gate import leader_update
-from hadelect.core.versions import NO_MARK, Replica, StateMark
+from hadelect.core.versions import NO_MARK, UNREPLICATED, Replica, StateMark
 from hadelect.core.vocabulary import Arbitration, Millis, PoolConfig, PoolSettings, Role, Term
 from tests.core.member import (
     CLEAN,
@@ -29,8 +29,10 @@ from tests.core.member import (
 from tests.core.test_lock import MARK, Files, vote_for
 from tests.core.test_replica_gate import (
     DONE,
+    PREPARE,
     RULES,
     UNKNOWN,
+    asked,
     copy_of,
     dead,
     elected,
@@ -98,6 +100,13 @@ def test_a_leader_that_resigns_does_not_start_when_the_voters_answer() -> None:
     assert not of(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
 
 
+def test_a_version_that_is_heard_of_while_the_voters_write_is_prepared_first() -> None:
+    member = waiting_for_voters()
+    effects = ack(member, B, mark=member.state.record.mark, mark_is_stored=True, replica=copy_of(6))
+    assert not of(effects, Start)
+    assert asked(effects).errand is PREPARE
+
+
 def test_mode_none_waits_for_no_disk() -> None:
     member, _ = elected(copy_of(5, state_id=ID), rules=NONE_RULES)
     assert of(ended(member, DONE, ""), Start)
@@ -125,7 +134,7 @@ def test_a_restored_state_is_marked_at_once() -> None:
 def test_a_leader_that_replicates_nothing_marks_its_election() -> None:
     """If replication is switched on later, the next winner knows where the state is."""
     member = leader_of(rules_of(), B)
-    assert member.state.record.mark == StateMark(member.state.term)
+    assert member.state.record.mark == mark(member.state.term, UNREPLICATED)
 
 
 def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None:
@@ -201,7 +210,8 @@ def test_a_winner_learns_the_mark_from_a_vote() -> None:
         (RULES, Record(led=Term(64), clean=True), StateMark(Term(64)), 64),
         (RULES, Record(led=Term(64)), StateMark(Term(64)), 0),
         (RULES, Record(led=Term(64), mark=mark(1)), mark(1), 0),
-        (NONE_RULES, Record(led=Term(64), mark=mark(1)), StateMark(Term(64)), 0),
+        (NONE_RULES, Record(led=Term(64), mark=mark(1)), mark(64), 0),
+        (NONE_RULES, Record(led=Term(64), mark=mark(1, UNREPLICATED)), mark(64, ""), 0),
         (NONE_RULES, Record(led=Term(64), mark=mark(1), clean=True), mark(1), 0),
     ],
 )

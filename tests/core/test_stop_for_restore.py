@@ -8,6 +8,7 @@ from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import CommandKind, ControlleeState
 from tests.core.member import B, Member, leader_of, of, rules_of
 from tests.core.test_commands import DONE, begins, ended, running_with, tree
+from tests.core.test_hold import PAUSE, holding, resume
 from tests.core.test_replica_gate import PREPARE, RULES, asked, copy_of, elected, running
 
 
@@ -25,6 +26,20 @@ def test_it_stays_stopped_without_a_pause_and_the_next_start_asks_the_daemon() -
     assert not of((*tree(member, ControlleeState.STOPPED), *member.wait(100)), Start)
     assert leader_update(RULES, member.state).stopped
     assert asked((*member.feed(Restart(4, "done")), *member.wait(1))).errand is PREPARE
+
+
+def test_a_stop_that_is_given_up_before_the_scheduler_has_ended_is_a_restart() -> None:
+    member = running(copy_of(5))
+    stop(member)
+    assert is_obeyed(member.feed(Restart(4, "cancelled")))
+    assert asked((*tree(member, ControlleeState.STOPPED), *member.wait(1))).errand is PREPARE
+
+
+def test_so_is_one_whose_pause_ends_before_the_scheduler_has() -> None:
+    member = holding(PAUSE)
+    stop(member)
+    resume(member)
+    assert of((*tree(member, ControlleeState.STOPPED), *member.wait(1)), Start)
 
 
 def test_after_the_next_start_a_crash_is_answered_again() -> None:

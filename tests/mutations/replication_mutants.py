@@ -38,7 +38,7 @@ REPLICATION = (
     Mutant(
         "a member without a copy starts on nothing",
         "core/replication/verdict.py",
-        "not terms.foreign_term(state) or was_unreplicated",
+        "not terms.foreign_term(state) or (was_unreplicated and state.live.dirty)",
         "True",
         "the empty state replaces the queue on all members",
         test(
@@ -378,8 +378,8 @@ REPLICATION = (
     Mutant(
         "a start is not checked again after its hook",
         "core/replica_gate.py",
-        "    elif heard_of_newer(state):\n",
-        "    elif False:\n",
+        " and heard_of_newer(state):",
+        " and False:",
         "the scheduler starts without a state that has come within reach",
         test(
             "core/test_replica_gate.py"

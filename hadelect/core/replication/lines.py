@@ -105,7 +105,7 @@ def origin_to_continue(state: State) -> Origin | None:
     mark = state.had.update.mark
     if state.held is not None and state.held.origin is not None:
         return state.held.origin
-    return Origin(mark.state_id) if state.writes and mark and mark.state_id else None
+    return Origin(mark.state_id) if state.writes and mark and mark.names_state else None
 
 
 def learn_version(state: Draft, version: Version | None) -> None:

@@ -6,7 +6,7 @@ that is ready gets the permit to start without any further work (prepare.py).
 
 from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
 from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
-from hadelect.core.versions import newer
+from hadelect.core.versions import UNREPLICATED, StateMark, newer
 
 ACCEPT = "`hadelect state accept"
 ADOPT = "`hadelect state adopt --reason WHY`"
@@ -65,14 +65,14 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
     """Return whether a member that holds no version may start on its files without consent.
 
-    It may if no scheduler was ever started, or if the last one ran on these very files. Before
-    replication is switched on, there is no provenance to show that, and the mark has no id.
+    It may if no scheduler was ever started, or if the last one ran on these very files. Either the
+    provenance shows that, or HAD's mark says that this member ran it without replication.
     """
     last, mark = state.terms.last_start, state.had.update.mark
     if state.known is not None:
         return False
-    was_unreplicated = rules.leads(last) and state.live.dirty and not (mark and mark.state_id)
-    return not terms.foreign_term(state) or was_unreplicated
+    was_unreplicated = mark == StateMark(last, 0, UNREPLICATED) and rules.leads(last)
+    return not terms.foreign_term(state) or (was_unreplicated and state.live.dirty)
 
 
 def must_repair(state: State) -> bool:

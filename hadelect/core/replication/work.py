@@ -264,7 +264,9 @@ def fetch(source: Name, line: Lineage) -> Make:
 def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
     term = term_to_restore_in(rules, state)
     onto, unsaved = lines.line_to_continue(rules, state, term), bool(state.consent.unsaved)
-    origin = Origin("", replaces=state.terms.last_start)
+    # A leader marks the new state at once. Otherwise the next winner must see that it was meant.
+    is_marked = state.writes and state.had.update.mark is not None
+    origin = Origin("", replaces=NO_TERM if is_marked else state.terms.last_start)
     return lambda number: Restore(number, asked.source, onto, term, unsaved, origin)
 
 

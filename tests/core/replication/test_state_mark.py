@@ -6,7 +6,15 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import UNKNOWN_MS
-from hadelect.core.versions import NO_MARK, Lineage, Origin, StateMark, Version, is_state_id
+from hadelect.core.versions import (
+    NO_MARK,
+    UNREPLICATED,
+    Lineage,
+    Origin,
+    StateMark,
+    Version,
+    is_state_id,
+)
 from hadelect.core.vocabulary import NO_TERM
 from tests.core.replication.policies import A, B, C, Pool, term
 from tests.core.replication.test_lag import lag
@@ -74,9 +82,9 @@ def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) 
     assert asks(pool, B, SECOND, mark, certain=certain).ok
 
 
-@pytest.mark.parametrize(("state_id", "starts"), [("", True), (ID, False)])
+@pytest.mark.parametrize(("state_id", "starts"), [(UNREPLICATED, True), (ID, False), ("", False)])
 def test_the_last_leader_may_start_on_files_that_were_never_replicated(state_id, starts) -> None:
-    """Replication was switched on just now. If the mark has an id, its store was lost instead."""
+    """Replication was switched on just now. With another mark, these may be stray files."""
     pool = Pool()
     pool.disks[A].put(frozenset({1}), pool.now)
     pool.start()
@@ -110,6 +118,18 @@ def test_a_restored_state_has_a_new_id_and_replaces_the_marked_one() -> None:
     assert is_state_id(state_id)
     assert state_id not in {"", ID}
     assert asks(pool, C, THIRD, MARKED).ok
+
+
+def test_a_copy_of_the_first_of_two_restores_is_another_state() -> None:
+    pool = running()
+    pool.running.clear()
+    tell(pool, A, FIRST, MARKED, stopped=True)
+    assert pool.restore(A, pool.disks[A].held.version).ok
+    tell(pool, A, FIRST, StateMark(FIRST, 1, pool.daemons[A].replica.state_id), stopped=True)
+    pool.wait(1_000)
+    assert lag(pool, B) < UNKNOWN_MS
+    pool.reboot(A)
+    assert not asks(pool, B, SECOND, StateMark(FIRST, 2, OTHER_ID)).ok
 
 
 def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consent() -> None:
