@@ -17,7 +17,7 @@ from hadelect.core.member import boot
 from hadelect.core.messages import Hello
 from hadelect.core.replica_gate import leader_update
 from hadelect.core.state import State
-from hadelect.core.versions import Replica, Version
+from hadelect.core.versions import UNREPLICATED, Replica, Version
 from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Outcome, Role, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client
@@ -159,7 +159,7 @@ async def test_an_errand_ends_as_the_daemon_says(
         asked = (await daemon.hears("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
         told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
-        told.mark.term = 64
+        told.mark.CopyFrom(pb.StateMark(term=64, state_id=UNREPLICATED))
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
