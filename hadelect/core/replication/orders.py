@@ -7,9 +7,17 @@ from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
 
-STOP = "stop the HADs of all members (leave the replication daemons), then repeat this command"
+STOP = (
+    "the standbys get their copies from the leader without this command. To replace the pool's"
+    " state by the files here, stop the HADs of all members (leave the replication daemons), then"
+    " repeat this command"
+)
 # The leader's HAD stops the scheduler for a restore. This daemon was asked without it.
-ASK_HAD = "type this on a member whose HAD runs, and follows a leader of this release"
+ASK_HAD = (
+    "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"
+    " upgrade it, or run `hadelect handover --to MEMBER` with an upgraded member. Both start the"
+    " scheduler on the present files; to avoid that, stop the HADs of all members instead"
+)
 
 
 def on_accept(state: Draft, asked: Accept) -> None:
@@ -37,10 +45,14 @@ def on_accept(state: Draft, asked: Accept) -> None:
 
 
 def on_ask_restore(state: Draft, asked: AskRestore) -> None:
-    if why_not := restore_refusal(state, STOP if asked.source is None else ASK_HAD):
+    if why_not := restore_refusal(state, remedy_for(asked)):
         state.do(Answer(asked.id, ok=False, text=why_not))
     else:
         state.restoring = asked
+
+
+def remedy_for(asked: AskRestore) -> str:
+    return STOP if asked.source is None else ASK_HAD
 
 
 def restore_refusal(state: State, remedy: str) -> str:
@@ -56,7 +68,8 @@ def restore_refusal(state: State, remedy: str) -> str:
 def drop_waiting_restore(state: Draft) -> None:
     """Fail a restore that has not begun: later it would undo the scheduler's writes."""
     if state.restoring is not None and not isinstance(state.job.work, Restore):
-        on_restore_failed(state, "a scheduler was started before it could begin")
+        remedy = remedy_for(state.restoring)
+        on_restore_failed(state, f"nothing was changed, because the pool has a leader: {remedy}")
 
 
 def check_waiting_restore(state: Draft) -> None:

@@ -206,6 +206,8 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     last = lines.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
     back = f"bring {who} back, or " if who else ""
+    if not who and last in rules.peers:  # Its replication daemon runs, so its HAD may be back soon.
+        back = f"wait for {last}, and start its HAD if that is stopped. If {last} cannot lead, "
     limit, alone = rules.max_lag_ms / 1000, rules.young_ms / 1000
     return (
         f"{back}give it up: {ACCEPT} --accept-loss --reason WHY` here"

@@ -340,6 +340,7 @@ def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
         ok, because = answered(pool, B, 1)
         assert not ok
         assert "cm1 has run a scheduler on the pool's state, and here is no copy" in because
+        assert "; wait for cm1, and start its HAD if that is stopped. If cm1 cannot" in because
         if accepted:
             pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
         else:
@@ -863,7 +864,8 @@ def test_restore_that_waited_when_a_controllee_started() -> None:
     daemon.feed(events.AskRestore(8, old, "why"))
     assert not daemon.answers
     pool.run_controllee(A, SECOND)
-    assert daemon.answers[-1].text == "a scheduler was started before it could begin"
+    assert daemon.answers[-1].text.startswith("nothing was changed, because the pool has a leader")
+    assert "`hadelect handover --to MEMBER`" in daemon.answers[-1].text
     pool.write(A, 7)
     pool.running.clear()
     pool.tell(None)
