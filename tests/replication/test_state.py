@@ -163,6 +163,9 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         assert [copy["concern"] for copy in saved] == ["alarm", "kept"]
         await done(one, "restore", saved[0]["path"])
         assert one.content() == {"job": b"first"}
+        assert "`hadelect state forget`" in answer
+        (warning,) = (await listed(one))["replica"]["warnings"]
+        assert "from before the last restore. If the state is right now, `hadelect" in warning
         refused = await typed(one, "restore", "nonsense", "--reason", "a test")
         assert (refused.exit_code, saved[0]["name"] in refused.stderr) == (1, True)
         with one.controllee():
@@ -192,3 +195,17 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
         await done(one, "accept", "--accept-directory")
         await done(one, "forget", "unknown")
         await until(lambda: not one.daemon.driver.replica.warnings)
+
+
+@pytest.mark.full
+async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Path) -> None:
+    """No warning advises that restore."""
+    settings = config(addresses(2), 1, addresses(2), tmp_path)
+    (tmp_path / "live1/job").write_bytes(b"job")
+    with closing(Store.open(*options_of(settings))) as store:
+        store.adopt(lambda digest: continued(None, Term(64), digest, store.number))
+    (settings.state_dir / "replication/aside/unknown").mkdir()
+    async with running(settings, policy) as one:
+        await until(lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings))
+        answer = await done(one, "restore", "64.1")
+        assert "may have a newer state than 64.1. That state is given up" in answer

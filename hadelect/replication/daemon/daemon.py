@@ -482,6 +482,7 @@ class Daemon:
         watchdog = self._systemd.watchdog_seconds
         while True:
             self._pulse_at = asyncio.get_running_loop().time()
+            self.state_view.raise_alarms()
             if watchdog is not None:
                 self._systemd.watchdog()
             await asyncio.sleep(min(PULSE_SECONDS, watchdog or PULSE_SECONDS))

@@ -12,7 +12,7 @@ import grpc
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore
-from hadelect.core.versions import Replica, Version
+from hadelect.core.versions import BreakCause, Replica, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
@@ -109,18 +109,51 @@ class StateView:
             # A repair stores its version a second time.
             self._versions = list({kept.line.version: kept for kept in versions}.values())
             self.warnings = store.warnings
-            self._raise_alarms()
+            self.raise_alarms()
         self.touch()
 
-    def _raise_alarms(self) -> None:
+    def raise_alarms(self) -> None:
+        """Their advice depends on who leads and who is in reach, so call this every second."""
         sources = self._sources
-        alarming, alone = [copy for copy in self.asides if copy.alarms], not sources.peers()
-        alarms = [saved_copy_warning(copy, sources.me, alone=alone) for copy in alarming]
+        alarms = [self._warning_of(copy) for copy in self.asides if copy.alarms]
         if sources.store.provenance_file.is_away_from_home:
             alarms.insert(0, directory_warning(sources.roots))
         if tuple(alarms) != self._alarms:
             self._alarms = tuple(alarms)
             sources.alarm(self._alarms)
+
+    def _warning_of(self, copy: SavedCopy) -> str:
+        """A version is the same on all members. For other files, the command names their owner."""
+        me, alone = self._sources.me, not self._sources.peers()
+        restore = restore_command(copy.name, "" if copy.digest or alone else me)
+        forget = f"`hadelect state forget {copy.name}` on {me} deletes it and ends this warning"
+        what = f"saved copy {copy.name} may hold what the state has lost ({copy.because})"
+        if newer_state := self.newer_state_out_of_reach():
+            return f"{what}. Restore nothing until a scheduler runs again, because {newer_state}"
+        if self._was_restored_after(copy):
+            return (
+                f"saved copy {copy.name} is from before the last restore. If the state is right"
+                f" now, {forget}. Only if it is not, look at the copy; `{restore}` takes it"
+            )
+        return f"{what}. Look at it first. `{restore}` makes it the state again; {forget}"
+
+    def _was_restored_after(self, copy: SavedCopy) -> bool:
+        last = self._versions[0].line.last_break if self._versions else None
+        if last is None or last.cause is not BreakCause.RESTORED:
+            return False
+        since = [kept.taken_at for kept in self._versions if kept.line.last_break == last]
+        return copy.taken_at <= min(since)
+
+    def newer_state_out_of_reach(self) -> str:
+        """Return in words what a restore here would give up unseen, or "" if there is nothing."""
+        sources = self._sources
+        replica, update = sources.replica(), sources.local.update
+        follows = update.leader is not None and not update.leads
+        if follows or not replica.lag_ms or not replica.unreachable:
+            return ""
+        away = " or ".join(name for name, _ in replica.unreachable)
+        here = replica.version or "the one here"
+        return f"{away} is out of reach, and may have a newer state than {here}"
 
     def touch(self) -> None:
         """Wake the followers: the view has changed."""
@@ -167,16 +200,6 @@ class StateView:
     def _warnings(self) -> list[str]:
         absent = "the HAD of this member is not connected: is `hadelect had` running?"
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
-
-
-def saved_copy_warning(copy: SavedCopy, owner: Name, *, alone: bool) -> str:
-    """A version is the same on every member. For other files, the command names their owner."""
-    restore = restore_command(copy.name, "" if copy.digest or alone else owner)
-    return (
-        f"saved copy {copy.name} may hold what the state has lost ({copy.because}). Look at it"
-        f" first. `{restore}` makes it the state again; `hadelect state forget {copy.name}` on"
-        f" {owner} deletes it and ends this warning"
-    )
 
 
 def directory_warning(roots: Sequence[Path]) -> str:
@@ -321,13 +344,27 @@ class StateService(StateServicer):
         return await self._restore(None, reason(request.reason, request.operator))
 
     async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
+        newer_state = self._view.newer_state_out_of_reach()
         answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
         if answer.ok:
             with contextlib.suppress(OSError):  # Then `status` goes on saying it.
                 await self._worker.do(lambda: unfinished_restore.remove(self._state_dir))
             await self.finder.release()
         await self._view.refreshed()
-        return pb.OrderReply(ok=answer.ok, text=answer.text)
+        text = answer.text
+        if answer.ok and newer_state and self._driver.replica.unreachable:
+            loss = (
+                f"{newer_state}. That state is given up, as with --accept-loss, and becomes a"
+                " saved copy when its member returns"
+            )
+            self._log(loss)
+            text += f"; warning: {loss}"
+        if answer.ok and any(copy.alarms for copy in self._view.asides):
+            text += (
+                "; when the state is right, type the `hadelect state forget` that"
+                " `hadelect status` names for each member"
+            )
+        return pb.OrderReply(ok=answer.ok, text=text)
 
     async def Accept(self, request: pb.AcceptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
