@@ -153,7 +153,7 @@ def test_a_deleted_queue_comes_back(pool: Pool) -> None:
 @pytest.mark.slow
 def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     """A queue of 100 jobs is cancelled and purged, the leader hands over, and slurmctld is shut
-    down in a pause: no copy is saved.
+    down in a pause. The purge is saved as a precaution, which raises no alarm.
     """
     for machine in (*pool.heads, pool.node):
         with (machine.home / "slurm" / "pool.conf").open("a") as conf:
@@ -177,7 +177,8 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     assert set(pool.jobs()) == set(jobs)
     have_scripts(pool, len(jobs))
     status_ok(pool.heads)
-    assert [head.metric("hadelect_replica_asides") for head in pool.heads] == [0, 0, 0]
+    for name in ("hadelect_replica_asides_alarming", "hadelect_replica_conflicts_total"):
+        assert [head.metric(name) for head in pool.heads] == [0, 0, 0]
 
 
 @pytest.mark.slow
