@@ -324,12 +324,14 @@ def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
 
 def update_peers(own: Rules, state: Draft) -> None:
     """Peers come and go with the list, the leader, an offer and a new file. Keep what is known of
-    those that stay.
+    those that stay. A leader that is leaving forgets a successor that is no member any more.
     """
     names = rules_in_force(own, state).peers
     if names != tuple([peer.name for peer in state.peers]):
         known = {peer.name: peer for peer in state.peers}
         state.peers = tuple([known.get(name) or PeerView(name) for name in names])
+        if state.leaving is not None and state.leaving.successor not in names:
+            state.leaving = replace(state.leaving, successor=None)
 
 
 def in_words(config: PoolConfig) -> str:

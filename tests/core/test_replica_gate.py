@@ -18,7 +18,15 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.messages import AskHandover, PreVoteReply, Report, Resign, Vote, VoteRequest
+from hadelect.core.messages import (
+    AskHandover,
+    OffersConfig,
+    PreVoteReply,
+    Report,
+    Resign,
+    Vote,
+    VoteRequest,
+)
 from hadelect.core.queries import copy_now, standing_of, unfit_because
 from hadelect.core.queries import copy_of as copy_of_peer
 from hadelect.core.replica_gate import (
@@ -67,6 +75,7 @@ from tests.core.member import (
 )
 from tests.core.test_hold import PAUSE, holding, resume
 from tests.core.test_leader import keep_leading
+from tests.core.test_pool_config import agree, config_of
 
 PREPARE, FLUSH = CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE
 DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
@@ -676,6 +685,20 @@ def leaving(*hooks: CommandKind) -> Member:
     for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
         member.feed(CommandFinished(run.id, DONE))
     return member
+
+
+def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:
+    """In mode none, the other side of a split may have changed the list."""
+    member = running(copy_of(5), said=copy_of(5))
+    agree(member, B, C)
+    for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
+        member.feed(CommandFinished(run.id, DONE))
+    (run,) = of(member.feed(dead(member)), Run)
+    member.rules = replace(rules_of(A, Arbitration.NONE, (A, C)), replicates=True)
+    member.hear(C, OffersConfig(config_of(A, C, term=130, number=9)))
+    assert [peer.name for peer in member.state.peers] == [C]
+    (word, *_) = sent(member.feed(CommandFinished(run.id, UNKNOWN, "no answer")), Resign)
+    assert word.successor is None
 
 
 def comparing(*hooks: CommandKind) -> tuple[Member, Run]:
