@@ -94,7 +94,7 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
         received=received,
         known=known,
         provenance=record,
-        lag=lag.at_boot(rules, found, now),
+        lag=provenance.with_bound_of_cut(lag.at_boot(rules, found, now), record),
         terms=Terms(last_start, planned_end=found.planned_end),
         live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
@@ -116,10 +116,11 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
     return go_on(rules, draft)
 
 
-def how_it_ended(state: State) -> tuple[Term, Term, Millis]:
+def how_it_ended(state: State) -> tuple[Term, Term, Millis, bool]:
     """Return what we know of the end of the last scheduler. The next run must know it, too."""
     left = state.lag.left
-    return left.term if left.is_final else NO_TERM, state.terms.planned_end, state.lag.cut_ms
+    final = left.term if left.is_final else NO_TERM
+    return final, state.terms.planned_end, state.lag.cut_ms, state.provenance.phase is Phase.CRASHED
 
 
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:

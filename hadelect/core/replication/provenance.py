@@ -14,7 +14,7 @@ A start leads to RUNNING from every phase, and another member's version to COPY.
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lines
 from hadelect.core.replication.events import UNKNOWN_MS, Found, Scanned
-from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.replication.records import LagRecord, Phase, Provenance
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
 from hadelect.core.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
@@ -83,6 +83,15 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     if missed_end or missed_start:
         return Provenance(record.term, Phase.RUNNING, record.gap or BreakCause.UNWATCHED)
     return record
+
+
+def with_bound_of_cut(lag: LagRecord, record: Provenance) -> LagRecord:
+    """Return the lag record with a bound for the loss of a power cut that is not repaired yet.
+
+    The provenance is always stored, but a full disk or a second power cut may have lost the note.
+    """
+    is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
+    return replace(lag, cut_ms=Millis(RECENT_MS)) if is_forgotten else lag
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:

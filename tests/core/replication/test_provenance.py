@@ -468,6 +468,19 @@ def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None
     assert [pool.saved(name) for name in ALL] == [[([2], LEFTOVER)], [], []]
 
 
+def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
+    """A full disk takes no note, and the daemon is restarted before it has repaired the files."""
+    pool = cut_after(2_000, frozenset({2}))
+    note = pool.disks[A].note
+    pool.start(A, connect=False)
+    pool.stop(A)
+    pool.disks[A].note = note
+    pool.start(A)
+    pool.wait(6_000)
+    assert all_have(pool, 1)
+    assert pool.daemons[A].replica.lag_ms >= 2_000
+
+
 def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() -> None:
     pool = cut_after(20_000, frozenset({2}))
     pool.start(A)
