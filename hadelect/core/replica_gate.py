@@ -313,8 +313,17 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
     run = Run(state.next_run_id(), CommandKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
     state.gate = Gate(run, state.now, flushed=True)
     state.do(run)
-    if leaving.cause in PLANNED:
-        state.persist(replace(state.record, planned_end=writes_under(rules, state)))
+    record_planned_end(rules, state, leaving)  # The term may have risen during the stop.
+
+
+def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None:
+    """Store that this leadership ends on purpose, so that lost writes of it raise an alarm."""
+    assert state.leading is not None
+    if state.replica is None or not state.leading.started or leaving.cause not in PLANNED:
+        return
+    term = writes_under(rules, state)
+    if term != state.record.planned_end:
+        state.persist(replace(state.record, planned_end=term))
 
 
 # --- Which member could go on with the state ---

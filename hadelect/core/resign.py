@@ -49,6 +49,7 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
         return
     state.leaving, state.restart_at = leaving, None
     replica_gate.cancel(state)
+    replica_gate.record_planned_end(rules, state, leaving)
     if leaving.successor:
         state.log(Kind.RESIGNS_TO, successor=leaving.successor, because=leaving.because)
     else:

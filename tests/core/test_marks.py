@@ -158,6 +158,18 @@ def test_a_planned_stop_is_written_down() -> None:
     assert leader_update(RULES, member.state).planned_end == member.state.term
 
 
+def test_a_planned_stop_is_written_down_before_the_scheduler_has_ended() -> None:
+    """The leader may lose its majority meanwhile, and then it makes no last copy."""
+    member = leaving()
+    assert leader_update(RULES, member.state).planned_end == member.state.term
+
+
+def test_a_leader_is_certain_who_started_last() -> None:
+    """The votes that elected it have carried the marks of a majority."""
+    member = waiting_for_voters()
+    assert leader_update(RULES, member.state).is_certain
+
+
 def test_a_stop_that_nobody_planned_is_not() -> None:
     member, _ = elected(copy_of(5))
     permitted(member)

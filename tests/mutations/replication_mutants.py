@@ -68,8 +68,8 @@ REPLICATION = (
     Mutant(
         "the last writes of a planned move are a leftover",
         "core/replication/work.py",
-        " or not is_planned:",
-        " or True:",
+        "if save.concern is not Concern.LEFTOVER and not are_remains:",
+        "if True:",
         "acknowledged jobs are gone, and `status` is OK",
         test(
             "core/replication/test_state_mark.py::test_writes_that_a_planned_stop_left_behind_raise_an_alarm"

@@ -56,7 +56,10 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     # A power cut may have left writes that the held version lacks.
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
     complete = sure and not state.orphaned and not is_cut
-    is_over = complete and state.had.update.mark and state.provenance.phase is not Phase.RUNNING
+    # A restore may take a term that nobody has led yet. Our scheduler can still run in that term.
+    mark, record = state.had.update.mark, state.provenance
+    is_spent = mark is not None and mark.term >= record.term
+    is_over = complete and is_spent and record.phase is not Phase.RUNNING
     return Advert(
         line=state.held,
         known=state.known,
@@ -65,7 +68,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         highest_foreign=terms.foreign_term(state),
         wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
-        is_final=state.had.flushed if state.writes else bool(is_over),
+        is_final=state.had.flushed if state.writes else is_over,
     )
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import assert_never
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines, provenance, saving
+from hadelect.core.replication import lag, lines, provenance, saving
 from hadelect.core.replication.effects import (
     Cancel,
     Concern,
@@ -29,7 +29,7 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import BreakCause, Lineage, Origin, newer
+from hadelect.core.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
@@ -197,19 +197,31 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 def install(rules: ReplicationRules, state: State, line: Lineage) -> Make:
     live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
-    live = after_planned_end(state, live, state.provenance.term)
-    held = after_planned_end(state, held, state.version.term if state.version else NO_TERM)
+    is_owed = lacks_planned_end(state, line)
+    if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
+        live = after_planned_end(live, are_remains=provenance.are_remains(state))
+    if held and is_owed:
+        held = after_planned_end(held, are_remains=False)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, line, live, held, unsaved)
 
 
-def after_planned_end(state: State, save: Save | None, term: Term) -> Save | None:
-    """Raise an alarm for the last writes of that term if its scheduler was stopped on purpose.
+def lacks_planned_end(state: State, line: Lineage) -> bool:
+    """Return whether the held version has writes of our last planned stop that `line` lacks."""
+    held, theirs = state.held, (*line.ends, line.end)
+    ours = (*held.ends, held.end) if held else ()
+    term = state.terms.planned_end
+    is_too_old_to_tell = len(line.ends) >= ENDS_KEPT and term < theirs[0].term
+    lacking = [end.term for end in ours if not lag.is_on_the_way(end, theirs)]
+    return term in lacking and not is_too_old_to_tell
+
+
+def after_planned_end(save: Save, *, are_remains: bool) -> Save:
+    """Raise an alarm for the last writes of a scheduler that was stopped on purpose.
 
     A failover may lose a few seconds. A planned move must lose nothing.
     """
-    is_planned = term == state.terms.planned_end != NO_TERM
-    if save is None or save.concern is not Concern.LEFTOVER or not is_planned:
+    if save.concern is not Concern.LEFTOVER and not are_remains:
         return save
     return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 

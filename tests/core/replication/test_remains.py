@@ -50,5 +50,14 @@ def test_a_successor_starts_on_the_last_version_and_the_flush_says_so() -> None:
     assert pool.saved(A) == [([5], Concern.KEPT)]
 
 
+def test_a_planned_move_without_those_writes_raises_an_alarm() -> None:
+    pool = stopped_after(deletion=True)
+    pool.daemons[A].feed(LeaderUpdate(None, FIRST, planned_end=FIRST))
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.wait(11_000)
+    assert pool.saved(A) == [([5], Concern.ALARM)]
+
+
 def test_the_last_writes_into_a_whole_state_are_taken() -> None:
     assert stopped_after(deletion=False).live(B) == [1, 5]

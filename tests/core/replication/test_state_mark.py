@@ -205,6 +205,50 @@ def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_
     assert pool.saved(A) == [([1, 2], concern)]
 
 
+def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_member() -> None:
+    """In mode none cm1 comes back and leads again, and then gives way to cm2 behind a split."""
+    pool = running()
+    pool.wait(12_000)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    again, last = term(2, A), term(3, B)
+    daemon = pool.daemons[A]
+    daemon.feed(events.LeaderUpdate(None, FIRST, mark=MARKED, planned_end=FIRST))
+    daemon.feed(events.LeaderUpdate(A, again, True, True, mark=StateMark(again, 0, ID)))
+    pool.run()
+    assert pool.disks[A].held.version.term == again
+    pool.running.discard(A)
+    assert asks(pool, B, last, MARKED).ok
+    pool.running.add(B)
+    tell(pool, B, last, StateMark(last, 0, ID))
+    pool.connect(A, B)
+    pool.wait(7_000)
+    assert pool.saved(A) == [([1, 2], Concern.ALARM)]
+
+
+@pytest.mark.parametrize("state_id", ["", UNREPLICATED])
+def test_a_mark_without_an_id_matches_every_copy(state_id) -> None:
+    """A leader of an earlier release names no state, and a failover needs no consent for that."""
+    pool = running()
+    pool.reboot(A)
+    assert asks(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
+
+
+def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
+    """The member may still be elected in that term, and then its scheduler writes on."""
+    pool = running()
+    pool.running.discard(A)
+    tell(pool, None, FIRST, MARKED)
+    pool.wait(6_000)
+    assert pool.daemons[A].announced[-1].advert.is_final
+    assert pool.restore(B, pool.disks[B].held.version).ok
+    pool.wait(2_000)
+    advert = pool.daemons[B].announced[-1].advert
+    assert advert.wrote > FIRST
+    assert not advert.is_final
+
+
 def test_a_line_that_an_earlier_release_passed_on_is_still_ours() -> None:
     pool = running()
     held = pool.disks[B].held
