@@ -339,6 +339,7 @@ def probe(member: Member, outcome: Outcome, because: str = "exit code 1") -> tup
         ack(member, peer)
     told: tuple[Effect, ...] = ()
     while not member.state.check.id:
+        assert member.now < 600_000, "no probe comes"
         told += member.wait(100)
         ack(member, B)
     return told + member.feed(CommandFinished(member.state.check.id, outcome, because))

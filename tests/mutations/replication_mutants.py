@@ -426,7 +426,7 @@ REPLICATION = (
         "the deleted state is replaced everywhere, and nothing is saved",
         test(
             "core/replication/test_provenance.py"
-            "::test_vanished_files_are_a_break_though_had_was_away"
+            "::test_a_start_on_files_that_replaced_the_state_is_a_break"
         ),
     ),
     Mutant(
