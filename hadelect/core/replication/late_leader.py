@@ -18,6 +18,7 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
     """Return the last leader if a start should still wait for its replication daemon.
 
     The wait ends REPLICATION_FLUSH_TIMEOUT after our own start, or with an operator's consent.
+    The lag grows meanwhile. So the wait also ends shortly before a start would need that consent.
     """
     term = state.terms.last_start
     last = state.peer(Name(lines.leader_of(rules, term)))
@@ -27,7 +28,8 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
         return None
     # A member that saw that leadership end has had the chance to get its last writes.
     settled = state.leadership.end_seen or state.consent.loss or state.shares_with or state.writes
-    over = state.now >= state.began + rules.flush_ms or lag.too_old(rules, state)
+    is_getting_old = lag.lag_ms(rules, state) + rules.silent_ms > rules.max_lag_ms
+    over = state.now >= state.began + rules.flush_ms or is_getting_old
     return None if settled or over else last.name
 
 

@@ -150,7 +150,8 @@ def note(rules: ReplicationRules, state: Draft) -> None:
     facts = (lacking, foreign, age < UNKNOWN_MS)
     led = foreign != sent.note[1]  # Rare; the next run must not think that we led last.
     news = led or (facts != sent.note and state.now >= sent.note_due)
-    if news or state.now >= sent.note_due + rules.note_ms:
+    # The next run adds the note's age to its lag, so a low REPLICATION_MAX_LAG needs fresh notes.
+    if news or state.now >= sent.note_due + min(rules.note_ms, rules.max_lag_ms // 4):
         state.sent = replace(sent, note=facts, note_due=Millis(state.now + rules.slow_beat_ms))
         record, held = shifted(state.lag, -state.now), state.held
         lag_of = held.end if held else None
