@@ -34,7 +34,7 @@ class Leadership:
         self.content: Content = NOTHING  # Its scheduler left this content.
         self.until = 0  # Its scheduler could write until this time.
         self.said_ms = 0  # Its member reported this lag before the leadership began.
-        self.is_succeeded = False  # A later leadership began after its end, and could know of it.
+        self.is_succeeded = False  # A scheduler started after its end, and could know of it.
         self.ended_as_planned = False
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
 

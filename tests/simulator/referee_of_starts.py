@@ -63,10 +63,14 @@ class RefereeOfStarts:
             excuse(self._world.counters, Exemption.NO_RECORD)
         elif last and not mine.has_begun:
             self._count(name, live, last)
-        if not mine.has_begun:
-            for one in everyone:
-                if one.tree is None and not one.is_succeeded:
-                    one.is_succeeded = self._is_recorded(name, one)
+
+    def scheduler_runs(self, mine: Leadership) -> None:
+        """Note from which leaderships a first scheduler takes over. Call this after `judge`."""
+        if mine.has_run:
+            return
+        for one in self._history.begun:
+            if one is not mine and one.tree is None and not one.is_succeeded:
+                one.is_succeeded = self._is_recorded(mine.name, one)
 
     def _is_recorded(self, name: Name, leadership: Leadership) -> bool:
         return self._evidence.known_until(name, leadership) != NO_RECORD

@@ -140,4 +140,6 @@ class ReplicaReferees:
 
     def _start(self, mine: Leadership, live: Content, tree: "Init | None") -> None:
         self.starts.judge(mine, live)
+        if tree is not None:
+            self.starts.scheduler_runs(mine)
         self.history.starts(mine, live, tree)
