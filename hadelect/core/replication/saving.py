@@ -57,10 +57,18 @@ def of_held(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
     held = state.held
     if held is None or held.version.digest == line.version.digest:
         return None
-    cause = break_after(line, held)
     if contains(line, held) or (is_adopted_since(line, held) and not missed_term(line, held)):
+        cause = break_after(line, held)
         return before_break(cause) if cause else None
-    because = f"{line.version} went on without it"
+    return left_behind(rules, state, line, f"{line.version} went on without it")
+
+
+def left_behind(rules: ReplicationRules, state: State, line: Lineage, because: str) -> Save:
+    """Return how to save writes of a scheduler that `line` lacks.
+
+    They are the leftover of a failover, unless `line` has had a break since the held version.
+    """
+    cause = break_after(line, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
     return Save(because, concern, lag.parted_ms(rules, state, line))
 
@@ -87,15 +95,13 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
     """
     if not state.live.dirty:
         return None
-    mine, record = state.version, state.provenance
-    if record.phase is Phase.CRASHED:
+    mine = state.version
+    if state.provenance.phase is Phase.CRASHED:
         because = f"a power cut left these files; {line.version} is whole"
-        return Save(because, Concern.LEFTOVER, lag.parted_ms(rules, state, line))
-    if continue_held(state) and state.held is not None:
-        cause = break_after(line, state.held)
-        concern = before_break(cause).concern if cause else Concern.LEFTOVER
+        return left_behind(rules, state, line, because)
+    if continue_held(state) and mine is not None:
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
-        return Save(because, concern, lag.parted_ms(rules, state, line))
+        return left_behind(rules, state, line, because)
     if provenance.are_remains(state):
         return Save(
             "the scheduler wrote these files at its end, into a deleted state", Concern.KEPT

@@ -300,6 +300,21 @@ def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
     assert sorted(pool.saved(A)) == [([1, 2], ALARM), ([1, 2, 3], ALARM)]
 
 
+def test_a_crash_image_that_a_restore_replaces_is_no_leftover() -> None:
+    """Seed 2000464. A leftover would be deleted early, although it has the most of that state."""
+    pool = leading()
+    old = pool.disks[A].held.version
+    pool.write(A, 2)
+    pool.wait(11_000)
+    pool.disks[A].put(frozenset({1, 2, 3}), pool.now)
+    pool.reboot(A)
+    pool.wait(6_000)
+    assert pool.restore(B, old).ok
+    pool.start(A)
+    pool.wait(6_000)
+    assert sorted(pool.saved(A)) == [([1, 2], KEPT), ([1, 2, 3], KEPT)]
+
+
 def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
     """The held one was taken while `rm -rf` ran."""
     pool = leading()
