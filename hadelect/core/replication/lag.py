@@ -279,9 +279,19 @@ def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: M
     if advert.wrote and advert.wrote >= max(state.terms.last_start, heard_of):
         source = Source.FINAL if advert.is_final else Source.LAST_LEADER
         return Claim(peer.name, line, sent_at, sent_at, advert.wrote, source)
-    complete_at = sent_at if advert.sure else LONG_AGO
+    complete_at = sent_at if advert.sure and not has_lost_store(state, peer, line) else LONG_AGO
     knows = max(advert.highest_foreign, line.version.term)
     return Claim(peer.name, line, complete_at, current_at, knows, Source.HEARSAY)
+
+
+def has_lost_store(state: State, peer: Peer, line: Lineage) -> bool:
+    """Return whether the peer lacks a version that it took itself.
+
+    Then its copy says nothing about what its scheduler had.
+    """
+    known = state.known
+    is_peers = known is not None and known.term == state.lag.match(peer.name).led
+    return is_peers and newer(known, line.version)
 
 
 def is_held(state: State, line: Lineage) -> bool:

@@ -4,8 +4,9 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Concern
+from hadelect.core.replication.effects import Concern, Fetch, Save
 from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.work import after_planned_end
 from hadelect.core.versions import (
     NO_MARK,
     UNREPLICATED,
@@ -16,7 +17,7 @@ from hadelect.core.versions import (
     is_state_id,
 )
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policies import A, B, C, Pool, term
+from tests.core.replication.policies import A, B, C, Disk, Pool, term
 from tests.core.replication.test_lag import lag
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
@@ -225,6 +226,32 @@ def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_
     pool.connect(A, B)
     pool.wait(7_000)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
+
+
+def test_a_copy_that_raises_an_alarm_anyway_keeps_its_reason_after_a_planned_stop() -> None:
+    changed = Save("somebody changed these files", Concern.ALARM)
+    assert after_planned_end(changed, are_remains=False) == changed
+
+
+def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
+    """cm2 starts on older files behind a split. Its new copy says nothing about those."""
+    pool = running()
+    for name in (A, C):
+        pool.cut(B, name)
+    pool.wait(40_000)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.write(B, 2)
+    pool.daemons[C].fails[Fetch] = events.Failure.PEER
+    pool.connect(B, C)
+    pool.run()
+    pool.reboot(B)
+    before = lag(pool, C)
+    pool.disks[B] = Disk()
+    pool.start(B)
+    pool.wait(6_000)
+    assert pool.live(B) == [1]
+    assert lag(pool, C) >= before >= 40_000
 
 
 @pytest.mark.parametrize("state_id", ["", UNREPLICATED])
