@@ -2,6 +2,7 @@
 
 import pytest
 
+from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
@@ -88,6 +89,31 @@ def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
     pool.wait(6_000)
     assert (answer := pool.answer(B))
     assert (answer.ok, answer.because, pool.live(B)) == (True, "", [1, 2])
+
+
+def test_the_wait_for_the_last_leader_ends_before_a_start_would_need_consent() -> None:
+    pool = alone()
+    pool.wait(1_000)
+    flushing(pool, None, 0)
+    pool.end()
+    pool.stop(A)
+    pool.start(B, C)
+    daemon = pool.daemons[B]
+    daemon.rules = replace(daemon.rules, max_lag_ms=Millis(20_000))
+    assert pool.prepare(B, SECOND) is None
+    pool.wait(19_000)
+    assert (answer := pool.answer(B))
+    assert answer.ok, answer.because
+
+
+def test_a_low_limit_of_the_lag_makes_the_notes_more_frequent() -> None:
+    """A restarted daemon adds the age of its last note to its lag."""
+    pool = leading()
+    daemon = pool.daemons[B]
+    daemon.rules = replace(daemon.rules, max_lag_ms=Millis(8_000))
+    for _ in range(12):
+        pool.wait(1_000)
+        assert pool.now - pool.disks[B].noted_at <= 4_000
 
 
 def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_writes() -> None:
