@@ -201,7 +201,7 @@ ACCEPTANCES = {
 
 
 @state.command()
-@click.option("--accept-loss", is_flag=True, help="Start without the newest version known.")
+@click.option("--accept-loss", is_flag=True, help="Give up changes that are out of reach.")
 @click.option("--accept-empty-state", is_flag=True, help="Start on nothing.")
 @click.option("--accept-unsaved", is_flag=True, help="Replace files that there is no room to save.")
 @click.option("--accept-directory", is_flag=True, help="The state has moved to another disk.")

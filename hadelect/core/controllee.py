@@ -48,6 +48,7 @@ from hadelect.core.state import (
 )
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
+    PLANNED,
     Cause,
     CommandKind,
     ControlleeState,
@@ -596,8 +597,8 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
 #    again.
 # 2. A leader whose scheduler has run does not resign for a silent daemon: its own files are the
 #    newest state.
-# 3. If the last copy fails, this is logged and delays nothing: the next leader fetches what it
-#    lacks, or refuses to start.
+# 3. If the last copy fails, this is logged and delays nothing. The next leader fetches what it
+#    lacks. If it cannot, it refuses to start or warns (replication/unflushed.py).
 
 PREPARE_AGAIN_MS = 3_000
 
@@ -644,6 +645,8 @@ def flushed(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
         assert state.leaving is not None
         at_risk = replica_gate.at_risk(rules, state, state.leaving.successor)
         state.warn(Kind.STATE_NOT_HANDED_OVER, because=ran.because, at_risk=at_risk)
+        if state.leaving.cause in PLANNED:
+            state.leaving = replace(state.leaving, unflushed=state.record.planned_end)
     continue_resign(rules, state)
 
 

@@ -192,6 +192,8 @@ class Resign:
     successor: Name | None
     because: str
     planned: bool = False  # Nothing is wrong with the leader.
+    # `unflushed` is the term of the leader's versions, if a planned stop could not copy them all.
+    unflushed: Term = NO_TERM
 
 
 @frozen_struct

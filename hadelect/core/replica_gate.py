@@ -252,6 +252,7 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
         mark=mark,
         is_certain=is_certain,
         planned_end=planned_end,
+        unflushed=state.unflushed,
     )
 
 

@@ -92,7 +92,8 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     state.hooks = replace(state.hooks, farewell=rules.me if planned else None)
     resigned = logged(Kind.RESIGNED, because=leaving.because)
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
-    state.send(rules.peers, Resign(proof, leaving.successor, leaving.because, planned))
+    word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
+    state.send(rules.peers, word)
     if leaving.command:
         to = leaving.successor or "whoever is fit"
         state.answer(leaving.command, f"resigned from term {state.term} in favour of {to}", ok=True)
@@ -248,6 +249,7 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     if proof.leader != sender and not proves(state, proof):
         return
     state.hooks = replace(state.hooks, farewell=proof.leader if word.planned else None)
+    state.unflushed = max(state.unflushed, word.unflushed)
     why = logged(Kind.LEADER_RESIGNED, leader=proof.leader, term=proof.term, because=word.because)
     cause = Cause.HANDOVER if word.planned else Cause.RESIGN
     named = word.successor == rules.me

@@ -203,6 +203,7 @@ class ResignState:
     because: str
     command: int = 0  # The operator's command to answer at the end; 0 = none.
     secret: str = ""  # Known already; Resign waits for HAD_POST_STOP.
+    unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in Resign.
 
 
 @frozen_struct
@@ -310,6 +311,7 @@ class State(Frozen):
     replica: Replica | None = None  # Our own copy of the state; None = nothing is replicated.
     replica_at: Millis = Millis(0)  # When the replication daemon reported `replica`.
     silent_when_ready: bool = False  # That daemon is silent, and its last word was "ready".
+    unflushed: Term = NO_TERM  # This is the highest `unflushed` that a Resign has brought.
     gate: Gate = Gate()
     fitness: Fitness = Fitness()
     relapses: int = 0  # Cooldowns in a row, the present one included.

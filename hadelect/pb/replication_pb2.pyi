@@ -170,7 +170,7 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end", "unflushed")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -181,6 +181,7 @@ class Told(_message.Message):
     MARK_FIELD_NUMBER: _ClassVar[int]
     IS_CERTAIN_FIELD_NUMBER: _ClassVar[int]
     PLANNED_END_FIELD_NUMBER: _ClassVar[int]
+    UNFLUSHED_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
@@ -191,7 +192,8 @@ class Told(_message.Message):
     mark: StateMark
     is_certain: bool
     planned_end: int
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ...) -> None: ...
+    unflushed: int
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after")

@@ -354,6 +354,7 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
         mark=put_mark(update.mark),
         is_certain=update.is_certain,
         planned_end=update.planned_end,
+        unflushed=update.unflushed,
     )
 
 

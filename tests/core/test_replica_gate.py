@@ -20,6 +20,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.messages import (
     AskHandover,
+    DeathProof,
     OffersConfig,
     PreVoteReply,
     Report,
@@ -764,8 +765,25 @@ def test_a_last_copy_that_fails_holds_nothing_up(outcome: Outcome) -> None:
     member = leaving()
     member.feed(dead(member))
     effects = ended(member, outcome, "not done in 30 s")
-    assert sent(effects, Resign, B)
+    (word,) = sent(effects, Resign, B)
+    assert word.unflushed == word.proof.term
     assert "may be nowhere else" in reasons(effects)
+
+
+def test_only_a_planned_stop_names_the_writes_that_it_could_not_copy() -> None:
+    """After a crash of the scheduler, the lag says what may be lost."""
+    member = running(copy_of(5), said=copy_of(5))
+    member.feed(dead(member))
+    (word,) = sent(ended(member, FAILED), Resign, B)
+    assert not word.unflushed
+
+
+def test_a_new_leader_tells_its_daemon_of_writes_that_were_not_copied() -> None:
+    member = standby(copy_of(5))
+    member.hear(B, Resign(DeathProof(Term(65), B, ""), None, "clean stop", True, Term(65)))
+    assert member.state.unflushed == 65
+    leader = running(copy_of(5), said=copy_of(5))
+    assert leader_update(RULES, replace(leader.state, unflushed=Term(65))).unflushed == 65
 
 
 def test_authority_that_ends_during_the_last_copy_drops_it() -> None:

@@ -192,6 +192,32 @@ def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build
     site.lost_nothing()
 
 
+@pytest.mark.parametrize("then", ["it returns", "it is given up"])
+def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) -> None:
+    """Its replication daemon was down during the move, and the old leader is switched off."""
+    site = Site(build)
+    leader, standby = site.roles()
+    stop(standby, "replication")
+    stop(leader, "had")
+    leader.power_off()
+    leader.new_boot()
+    standby.start_replication()
+    warning = f"{leader.name} could not hand over its last writes"
+
+    def status() -> str:
+        return standby.cli("status").stdout
+
+    until(lambda: warning in status(), 30 + END, status)  # It waits 30 s for the old leader.
+    assert standby.cli("status").returncode == 1
+    if then == "it returns":
+        site.start(leader)
+        until(lambda: "a planned move did not carry the last writes" in status(), END, status)
+    else:
+        done = standby.cli("state", "accept", "--accept-loss", "--reason", "its disk is scrap")
+        assert done.returncode == 0, done.stdout + done.stderr
+    until(lambda: warning not in status(), END, status)
+
+
 def test_the_stand_in_dies_with_had(build: Build) -> None:
     """Even if it is frozen. It has served before, so it is past its own start."""
     site = Site(build)

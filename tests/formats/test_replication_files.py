@@ -198,6 +198,7 @@ def test_a_sample_of_the_note_after_a_planned_stop_is_read(tmp_path: Path) -> No
     (tmp_path / "replication.note").write_text(json.dumps({**written, "at_ms": 0, "boot": ""}))
     with closing(NoteFile(tmp_path, no_trouble)) as notes:
         note = notes.read()
+    assert note.unflushed == 2
     assert (note.planned_end, note.lag.left.term, note.lag.left.is_final) == (1, 64, True)
 
 

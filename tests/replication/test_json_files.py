@@ -107,6 +107,13 @@ END = TermEnd(Term(64), 7, 9)
 LAG = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(Match(Name("cm2:1"), holds=END),))
 
 
+def test_a_note_keeps_what_is_known_of_planned_stops(tmp_path: Path) -> None:
+    note = Note(KNOWN, Millis(500), planned_end=Term(64), unflushed=Term(65))
+    write(tmp_path / NOTE_FILE, put_note(note))
+    found, troubles = read(tmp_path)
+    assert (found.planned_end, found.unflushed, troubles) == (64, 65, [])
+
+
 def test_the_lag_record_ages_with_the_note(tmp_path: Path) -> None:
     """What was never confirmed stays so. Where time went backwards, there is no record."""
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65), LAG, END)))

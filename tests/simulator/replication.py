@@ -231,6 +231,7 @@ class ReplicationDaemon(Sleeper):
             rebooted=catalog.boot != self.machine.boot,
             in_use=store.locked,
             planned_end=note.planned_end,
+            unflushed=note.unflushed,
         )
 
     def feed(self, event: Event) -> None:

@@ -213,6 +213,7 @@ class Note:
     lag: LagRecord | None = None  # `lag` has its times on a clock that shows 0 now.
     lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
     planned_end: Term = NO_TERM  # `planned_end` has the same meaning as in LeaderUpdate.
+    unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in State.
 
 
 class Matter(Enum):

@@ -96,6 +96,9 @@ class LeaderUpdate:
     is_certain: bool = False
     # `planned_end` is our last term whose scheduler was stopped on purpose.
     planned_end: Term = NO_TERM
+    # `unflushed` is another member's last term whose planned stop could not copy its last writes.
+    # Only a leader is told.
+    unflushed: Term = NO_TERM
 
 
 @frozen_struct
@@ -368,6 +371,7 @@ class Found:
     rebooted: bool = False  # `rebooted` means that `provenance` was written in another boot.
     in_use: bool = False  # `in_use` means that a scheduler holds the lock.
     planned_end: Term = NO_TERM  # `planned_end` comes from the last Note.
+    unflushed: Term = NO_TERM  # `unflushed` comes from the last Note.
 
 
 Event = (

@@ -6,6 +6,7 @@ from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
+from hadelect.core.vocabulary import NO_TERM
 
 STOP = (
     "the standbys get their copies from the leader without this command. To replace the pool's"
@@ -21,6 +22,13 @@ ASK_HAD = (
 
 
 def on_accept(state: Draft, asked: Accept) -> None:
+    if asked.loss and state.unflushed:
+        words = f"the last writes of term {state.unflushed} are given up: {asked.because}"
+        state.warn(Matter.OPERATOR, words)
+        state.unflushed = NO_TERM
+        if state.leadership.exists:  # No start waits, so the operator has meant only the warning.
+            state.do(Answer(asked.id, ok=True, text=words))
+            return
     if state.role is Role.WRITING and not asked.unsaved:
         words = "consent applies only to a start, but a scheduler runs here"
         state.do(Answer(asked.id, ok=False, text=words + verdict.how_to_go_on(state)))

@@ -27,6 +27,7 @@ from hadelect.core.replication import (
     reports,
     results,
     terms,
+    unflushed,
     verdict,
     work,
 )
@@ -96,6 +97,7 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
         provenance=record,
         lag=provenance.with_bound_of_cut(lag.at_boot(rules, found, now), record),
         terms=Terms(last_start, planned_end=found.planned_end),
+        unflushed=found.unflushed,
         live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
         leadership=Leadership(lost_at=now),
@@ -116,11 +118,12 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
     return go_on(rules, draft)
 
 
-def how_it_ended(state: State) -> tuple[Term, Term, Millis, bool]:
+def how_it_ended(state: State) -> tuple[Term, Term, Term, Millis, bool]:
     """Return what we know of the end of the last scheduler. The next run must know it, too."""
     left = state.lag.left
     final = left.term if left.is_final else NO_TERM
-    return final, state.terms.planned_end, state.lag.cut_ms, state.provenance.phase is Phase.CRASHED
+    is_crashed = state.provenance.phase is Phase.CRASHED
+    return final, state.terms.planned_end, state.unflushed, state.lag.cut_ms, is_crashed
 
 
 def go_on(rules: ReplicationRules, state: Draft) -> Decision:
@@ -258,6 +261,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
     preparing = had.preparing if had.update.stopped else None  # HAD still waits for the answer.
     state.had = replace(had, flushing=flushing, given_up=None, preparing=preparing, refused="")
+    unflushed.on_leadership_began(rules, state)
     lag.on_started(rules, state)
     if had.update.stopped and state.provenance.phase is not Phase.COPY:
         state.provenance = replace(state.provenance, term=term)
@@ -382,6 +386,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     terms.update_leadership(state)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
+    unflushed.on_advert(rules, state, peer.name, advert)
     if is_news:
         warn_of_conflict(state, peer, advert)
 

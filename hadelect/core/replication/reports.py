@@ -7,7 +7,7 @@
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, terms
+from hadelect.core.replication import lag, lines, provenance, terms, unflushed
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
@@ -80,6 +80,8 @@ def report(rules: ReplicationRules, state: Draft) -> None:
     warned = state.warned
     if is_written_by_stranger(rules, state):
         warned += (Warned("stranger", (STRANGER_WRITES,), hinders=True),)
+    if state.unflushed:
+        warned += (Warned("unflushed", (unflushed.warning(rules, state),)),)
     replica = Replica(
         state.version,
         state.known,
@@ -155,4 +157,5 @@ def note(rules: ReplicationRules, state: Draft) -> None:
         state.sent = replace(sent, note=facts, note_due=Millis(state.now + rules.slow_beat_ms))
         record, held = shifted(state.lag, -state.now), state.held
         lag_of = held.end if held else None
-        state.do(Note(state.known, age, foreign, record, lag_of, state.terms.planned_end))
+        planned_end = state.terms.planned_end
+        state.do(Note(state.known, age, foreign, record, lag_of, planned_end, state.unflushed))

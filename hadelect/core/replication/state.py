@@ -300,6 +300,9 @@ class State(Frozen):
     provenance: Provenance
     lag: LagRecord
     terms: Terms
+    # `unflushed` is the term of a planned stop whose last writes may be missing in the state on
+    # which our scheduler started (unflushed.py).
+    unflushed: Term
 
     # These fields last only for this run.
     live: Live

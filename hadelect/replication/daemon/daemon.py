@@ -238,6 +238,7 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
         rebooted=(stored.boot if record else note_file.boot()) not in {"", boot_id()},
         in_use=store.is_in_use(),
         planned_end=note.planned_end,
+        unflushed=note.unflushed,
     )
 
 

@@ -197,6 +197,7 @@ def take_leader_update(told: pb.Told) -> LeaderUpdate:
         mark=mark_within(told),
         is_certain=told.is_certain,
         planned_end=Term(bounded(told.planned_end, "planned_end", MAX_NUMBER)),
+        unflushed=Term(bounded(told.unflushed, "unflushed", MAX_NUMBER)),
     )
 
 

@@ -138,6 +138,7 @@ def put_note(note: Note) -> dict[str, Any]:
         "lag": msgspec.to_builtins(note.lag),
         "lag_of": note.lag_of,
         "planned_end": note.planned_end,
+        "unflushed": note.unflushed,
         "at_ms": wall_ms(),
         "boot": boot_id(),
         "uptime_ms": boottime_ms(),
@@ -152,7 +153,10 @@ def take_note(content: Any) -> Note:
         since_ms = boottime_ms() - int(content["uptime_ms"])
     age = content["age_ms"] + since_ms if since_ms >= 0 else UNKNOWN_MS
     note = Note(version, Millis(min(age, UNKNOWN_MS)), Term(content["others"]))
-    note = replace(note, planned_end=Term(int(content.get("planned_end", 0))))
+    planned_end, unflushed = (
+        Term(int(content.get(key, 0))) for key in ("planned_end", "unflushed")
+    )
+    note = replace(note, planned_end=planned_end, unflushed=unflushed)
     if content.get("lag") is None or since_ms < 0:  # Earlier releases noted only the age.
         return note
     lag = shifted(msgspec.convert(content["lag"], LagRecord), -since_ms)

@@ -482,6 +482,7 @@ def put_resign(message: core.Resign) -> pb.Resign:
         successor=message.successor or "",
         because=put_words(message.because),
         planned=message.planned,
+        unflushed=message.unflushed,
     )
 
 
@@ -752,7 +753,8 @@ def take_resign(message: pb.Resign) -> core.Resign:
         raise ProtocolError("proof: missing")
     successor = named(message.successor, "successor") if message.successor else None
     because = words(message.because, "because")
-    return core.Resign(take_proof(message.proof), successor, because, message.planned)
+    unflushed = term(message.unflushed, "unflushed")
+    return core.Resign(take_proof(message.proof), successor, because, message.planned, unflushed)
 
 
 # --- From protobuf: parts of messages ---

@@ -119,6 +119,7 @@ class Daemon:
             rebooted=boot != disk.boot,
             in_use=self.writing,
             planned_end=note.planned_end,
+            unflushed=note.unflushed,
         )
 
     def feed(self, event: events.Event) -> None:

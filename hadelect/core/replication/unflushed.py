@@ -1,0 +1,43 @@
+"""A successor warns if it has started without the last writes of a planned stop.
+
+The old leader saves those writes with an alarm when its replication daemon meets the new state
+(work.py). But that machine may have been switched off, or may be reinstalled next. So the successor
+warns until that daemon is back, or until an operator gives the writes up (orders.py).
+"""
+
+from hadelect.core.replication import lines
+from hadelect.core.replication.effects import Matter
+from hadelect.core.replication.events import Advert
+from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.verdict import ACCEPT
+from hadelect.core.versions import contains
+from hadelect.core.vocabulary import NO_TERM, Name
+
+
+def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
+    """Begin to warn, unless the writes have arrived since. Call this before the lag is reset."""
+    term, left = state.had.update.unflushed, state.lag.left
+    has_arrived = (left.is_final and left.term >= term) or bool(state.shares_with)
+    is_past = state.version is not None and state.version.term > term  # Somebody has led since.
+    if term > state.unflushed and not (has_arrived or is_past):
+        state.unflushed = term
+        state.warn(Matter.LOSS, warning(rules, state), state.version)
+
+
+def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
+    """End the warning when the old leader has nothing more than we have.
+
+    If it had more, it has saved that by now, and its own alarm takes over.
+    """
+    is_old_leader = state.unflushed != NO_TERM and rules.leader_of(state.unflushed) == sender
+    if is_old_leader and advert.sure and advert.line and contains(state.held, advert.line):
+        state.unflushed = NO_TERM
+
+
+def warning(rules: ReplicationRules, state: State) -> str:
+    old = lines.leader_of(rules, state.unflushed)
+    return (
+        f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
+        f" They are on the disk of {old}: start its replication daemon, which saves them. To give"
+        f" them up, type {ACCEPT} --accept-loss --reason WHY` on {rules.me}"
+    )
