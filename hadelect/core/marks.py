@@ -124,11 +124,13 @@ def has_stored(standing: PeerState | None, mark: StateMark | None) -> bool:
     """Return whether that voter has the mark on disk.
 
     A voter of an earlier release stores no marks. It counts as if it had, so that the start does
-    not wait for it.
+    not wait for it. A voter in its vote embargo does not count, because it may have given a later
+    candidate a vote without this mark.
     """
     if standing is None:
         return False
-    return standing.mark is None or (standing.mark == mark and standing.mark_is_stored)
+    is_on_disk = standing.mark == mark and standing.mark_is_stored
+    return standing.mark is None or (is_on_disk and not standing.vote_embargoed)
 
 
 # --- The voter's side ---
@@ -159,6 +161,17 @@ def with_mark_of(record: Record, alive: Alive) -> Record:
     if is_leaders_own and mark.place > (record.mark or NO_MARK).place:
         return replace(record, mark=mark)
     return record
+
+
+def store_without_promise(state: Draft, alive: Alive) -> None:
+    """Store the leader's mark, although we may promise nothing yet.
+
+    Example: we were reinstalled a moment ago, and the leader loses its disk next. Then only our
+    record says that the pool has a state.
+    """
+    record = with_mark_of(state.record, alive)
+    if record is not state.record:
+        state.mark_serial = state.persist(record)
 
 
 def on_stored(rules: Rules, state: Draft) -> None:

@@ -1,5 +1,6 @@
 """The voter's side: pre-votes, votes and withdrawals; then how a member follows a leader."""
 
+from hadelect.core import marks
 from hadelect.core.candidate import start_vote_at_once
 from hadelect.core.effects import Send
 from hadelect.core.frozen import replace
@@ -197,6 +198,7 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     elif news:
         state.emit(event)
     if is_vote_embargoed(rules, state, state.now):
+        marks.store_without_promise(state, alive)
         # It may have voted for a later candidate and forgotten it: its ack must not count.
         answer_without_promise(rules, state, sender, alive)
         return

@@ -79,6 +79,13 @@ def test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark() -> None
     assert of(ack(member, B, mark=own, mark_is_stored=True), Start)
 
 
+def test_a_voter_that_may_have_lost_its_record_does_not_count_for_that_majority() -> None:
+    member = waiting_for_voters()
+    has_it = {"mark": mark(member.state.term), "mark_is_stored": True}
+    assert not of(member.hear(B, Report(standing(vote_embargoed=True, **has_it))), Start)
+    assert of(ack(member, B, **has_it), Start)
+
+
 def test_our_own_disk_counts_only_when_it_has_the_mark() -> None:
     member, _ = elected(copy_of(5, state_id=ID))
     ack(member, B, mark=NO_MARK)
@@ -189,6 +196,15 @@ def test_a_follower_reports_the_mark_once_it_is_on_its_disk() -> None:
     assert not sent(member.hear(B, say_alive(B, 65, mark=mark(65))), Report)
     (report,) = sent(stored(member), Report, B)
     assert (report.standing.mark, report.standing.mark_is_stored) == (mark(65), True)
+    assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+
+
+def test_a_follower_that_may_not_vote_yet_stores_the_mark_all_the_same() -> None:
+    """It may be the only one left who knows that the pool has a state."""
+    member = Member(RULES, found=None)
+    (write,) = of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+    assert write.record.mark == mark(65)
+    assert write.record.started_without_record
     assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
 
 
