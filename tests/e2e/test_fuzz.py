@@ -33,6 +33,7 @@ SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
 PIECES = 10_000  # Of each kind, at each of two members.
 OPEN = 50  # Connections that stay half open meanwhile.
 IN_A_ROW = 100  # Calls on one connection.
+ANSWER_S = 60  # A call without an answer by then is not late: it will never get one.
 MORE_RSS_KIB = 32 * 1024
 LINES_PER_1000 = 1
 RESET_AT_CLOSE = struct.pack("ii", 1, 0)
@@ -104,6 +105,7 @@ def pour_calls(door: Door, calls: list[bytes]) -> None:
         row = calls[start : start + IN_A_ROW]
         received = b""
         with door() as link, contextlib.suppress(ConnectionError):
+            link.settimeout(ANSWER_S)
             link.sendall(junk.BEGIN + b"".join(row))
             while junk.ended_streams(received) < len(row):
                 piece = link.recv(65536)

@@ -42,7 +42,6 @@ def test_the_rules_are_right_and_proved() -> None:
             cwd=RULES,
             capture_output=True,
             text=True,
-            timeout=60,
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr

@@ -188,6 +188,7 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
 
 def warned(host: Host, one: Host, other: Host) -> None:
     """Whoever looks there knows that the replication daemons of these two cannot talk."""
+    one, other = sorted((one, other), key=lambda member: member.number)  # As in HAD_LIST.
 
     def said() -> bool:
         answers = [host.cli("status"), host.cli("check", "pool")]
