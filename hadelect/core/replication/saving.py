@@ -103,9 +103,8 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
         return left_behind(rules, state, line, because)
     if provenance.are_remains(state):
-        return Save(
-            "the scheduler wrote these files at its end, into a deleted state", Concern.KEPT
-        )
+        because = "the scheduler wrote these files at its end, into a deleted state"
+        return Save(because, Concern.ALARM)
     if state.live.other_directory:
         return Save(
             "these files were on another disk, and may be older than the state", Concern.ALARM

@@ -199,9 +199,9 @@ def install(rules: ReplicationRules, state: State, line: Lineage) -> Make:
     live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
     is_owed = lacks_planned_end(state, line)
     if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
-        live = after_planned_end(live, are_remains=provenance.are_remains(state))
+        live = after_planned_end(live)
     if held and is_owed:
-        held = after_planned_end(held, are_remains=False)
+        held = after_planned_end(held)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, line, live, held, unsaved)
 
@@ -216,12 +216,12 @@ def lacks_planned_end(state: State, line: Lineage) -> bool:
     return term in lacking and not is_too_old_to_tell
 
 
-def after_planned_end(save: Save, *, are_remains: bool) -> Save:
+def after_planned_end(save: Save) -> Save:
     """Raise an alarm for the last writes of a scheduler that was stopped on purpose.
 
     A failover may lose a few seconds. A planned move must lose nothing.
     """
-    if save.concern is not Concern.LEFTOVER and not are_remains:
+    if save.concern is not Concern.LEFTOVER:
         return save
     return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 

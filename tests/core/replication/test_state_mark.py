@@ -230,7 +230,7 @@ def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_
 
 def test_a_copy_that_raises_an_alarm_anyway_keeps_its_reason_after_a_planned_stop() -> None:
     changed = Save("somebody changed these files", Concern.ALARM)
-    assert after_planned_end(changed, are_remains=False) == changed
+    assert after_planned_end(changed) == changed
 
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
