@@ -384,8 +384,12 @@ class Commands:
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
         except TimeoutError:
             return self._late(wait)
-        moved = state.leader != self._rules.me and request.to in {"", state.leader}
-        return self._reply(moved, f"{state.leader} leads term {state.term}", late=not moved)
+        text = f"{state.leader} leads term {state.term}"
+        if state.leader != self.me and request.to in {"", state.leader}:
+            return self._reply(True, text)
+        successor = request.to or "the successor"
+        failed = f"the scheduler was stopped, but {successor} has not taken over"
+        return self._reply(False, f"{failed}: {text}; `hadelect status` says why", late=True)
 
     async def _daemons(self, to: Name | None, wait: float) -> None:
         """Before a planned move, wait for a replication daemon that has just been restarted.
