@@ -103,7 +103,10 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
         because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
         return left_behind(rules, state, line, because)
     if provenance.are_remains(state):
-        because = "the scheduler wrote these files at its end, into a deleted state"
+        because = (
+            "the scheduler wrote these files at its end, into a deleted state. They are only a"
+            " fragment, and the last whole version was put back: do not restore this copy"
+        )
         return Save(because, Concern.ALARM)
     if state.live.other_directory:
         return Save(
