@@ -51,6 +51,9 @@ class Advert:
     # `is_final` means that the scheduler of `leads` or `wrote` is gone, and `line` has all its
     # writes.
     is_final: bool = False
+    # `planned_end` is the sender's last planned stop, as its HAD remembers it. It is NO_TERM while
+    # that HAD is not connected.
+    planned_end: Term = NO_TERM
 
     @property
     def lag_ms(self) -> Millis:

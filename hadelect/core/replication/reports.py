@@ -69,6 +69,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
         is_final=state.had.flushed if state.writes else is_over,
+        planned_end=state.had.update.planned_end,
     )
 
 

@@ -2,7 +2,7 @@
 
 The old leader saves those writes with an alarm when its replication daemon meets the new state
 (work.py). But that machine may have been switched off, or may be reinstalled next. So the successor
-warns until that daemon is back, or until an operator gives the writes up (orders.py).
+warns until it is back with its disk, or until an operator gives the writes up (orders.py).
 """
 
 from hadelect.core.replication import lines
@@ -27,9 +27,11 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
     """End the warning when the old leader has nothing more than we have.
 
-    If it had more, it has saved that by now, and its own alarm takes over.
+    If it had more, it has saved that by now, and its own alarm takes over. Only its HAD shows that
+    alarm to the pool. A HAD that does not remember the stop has lost its disk, and the writes too.
     """
-    is_old_leader = state.unflushed != NO_TERM and rules.leader_of(state.unflushed) == sender
+    remembers = advert.planned_end == state.unflushed != NO_TERM
+    is_old_leader = remembers and rules.leader_of(state.unflushed) == sender
     if is_old_leader and advert.sure and advert.line and contains(state.held, advert.line):
         state.unflushed = NO_TERM
 
@@ -38,6 +40,6 @@ def warning(rules: ReplicationRules, state: State) -> str:
     old = lines.leader_of(rules, state.unflushed)
     return (
         f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
-        f" They are on the disk of {old}: start its replication daemon, which saves them. To give"
-        f" them up, type {ACCEPT} --accept-loss --reason WHY` on {rules.me}"
+        f" Start both daemons on {old}: they save those writes from its disk. If that disk is lost,"
+        f" give the writes up: type {ACCEPT} --accept-loss --reason WHY` on {rules.me}"
     )

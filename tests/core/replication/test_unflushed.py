@@ -3,7 +3,7 @@
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policies import A, B, C, Pool, term
+from tests.core.replication.policies import A, B, C, Disk, Pool, term
 
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 WARNING = "cm1 could not hand over its last writes at a planned stop"
@@ -50,7 +50,20 @@ def test_the_warning_outlives_the_daemon_and_ends_when_the_old_leader_has_an_ala
     pool.tell(B, SECOND)
     pool.wait(7_000)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
+    assert warns(pool), "nobody sees that alarm before the old leader's HAD runs"
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND, planned_end=FIRST))
+    pool.wait(2_000)
     assert not warns(pool)
+
+
+def test_the_warning_stays_if_the_old_leader_returns_with_an_empty_disk() -> None:
+    pool = stopped_as_planned(is_cut_off=True)
+    take_over(pool)
+    pool.disks[A] = Disk()
+    pool.start(A)
+    pool.tell(B, SECOND)
+    pool.wait(7_000)
+    assert (pool.live(A), pool.saved(A), warns(pool)) == ([1], [], True)
 
 
 def test_an_operator_may_give_the_writes_up_and_has_not_consented_to_another_loss() -> None:
