@@ -75,7 +75,10 @@ def heal(pool: Pool) -> None:
 def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     """Only the last negotiator's machine has the newest priorities, and it is not the first."""
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
-    last = pool.next_match(besides=pool.managers[0], seconds=300)
+    pool.next_match(besides=pool.managers[0], seconds=300)
+    settled = [[one] for one in pool.managers[1:]]  # The old negotiator may still be ending.
+    until(lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run")
+    last = pool.negotiators.leader()
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
     first, *rest = pool.managers
     command = typed("hadelect init --scheduler htcondor")
@@ -86,6 +89,8 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     until(lambda: not pool.negotiators.running(), 60, lambda: "condor_had's negotiator runs on")
     pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
     ended = time.monotonic()
+    marked = f"grep -q 'PriorityFactor {factor}' $(condor_config_val SPOOL)/Accountantnew.log"
+    assert not last.tried(marked).returncode, "the priorities were lost before hadelect had them"
     last.sh(steps[steps.index(among(steps, "hadelect state adopt")) - 1])
     last.sh(among(steps, "hadelect state adopt"))
     on_all(pool.managers, among(steps, "systemctl enable --now hadelect-replication hadelect-had"))
