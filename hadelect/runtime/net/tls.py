@@ -124,6 +124,10 @@ class Credentials:
     def client(self) -> grpc.ChannelCredentials:
         return grpc.ssl_channel_credentials(self._pair.ca, self._pair.key, self._pair.cert)
 
+    @property
+    def authority(self) -> bytes:
+        return self._pair.ca
+
     def renew(self, pair: KeyPair) -> None:
         self._pair = pair
         self.expires_at = pair.expires_at
