@@ -15,6 +15,8 @@ import shutil
 import struct
 from collections.abc import Callable, Iterable, Sequence
 
+from hadelect.config.model import Config
+from hadelect.core.events import ForeignControllee
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Name
 from hadelect.runtime.clock import boottime_ms
@@ -119,12 +121,12 @@ CONFIRM_MS = 1_000  # After something has changed.
 class ForeignWatch:
     """Must be created inside a running loop."""
 
-    def __init__(self, argv: Callable[[], tuple[str, ...]], tell: Callable[[int], None]) -> None:
-        """`argv()`: the scheduler's; empty if we start no program. `tell(pid)` is called after a
-        change; 0 = there is none any more.
-        """
-        self._argv = argv
-        self._tell = tell
+    def __init__(
+        self, config: Callable[[], Config], hear: Callable[[ForeignControllee], None]
+    ) -> None:
+        """`hear` is called when such a process has appeared or ended."""
+        self._config = config
+        self._hear = hear
         self._seen = self._told = (0, 0)
         self._due = 0
         self._looks = False
@@ -134,7 +136,8 @@ class ForeignWatch:
         if self._looks or boottime_ms() < self._due:
             return
         self._looks = True
-        argv, supervisor = self._argv(), os.getppid()
+        config, supervisor = self._config(), os.getppid()
+        argv = () if config.witness else config.controllee.argv
         look = in_a_daemon_thread("foreign", lambda: find_foreign(argv, supervisor))
         look.add_done_callback(self._on_looked)
 
@@ -148,7 +151,15 @@ class ForeignWatch:
         self._due = boottime_ms() + (LOOK_MS if seen == before else CONFIRM_MS)
         if seen == before != self._told:
             self._told = seen
-            self._tell(seen[1])
+            self._hear(ForeignControllee(self._in_words(seen[1]) if seen[1] else ""))
+
+    def _in_words(self, pid: int) -> str:
+        config = self._config()
+        name = config.controllee.argv[0].rpartition("/")[2]
+        return (
+            f"{name} runs on {config.me.name} with pid {pid}, and hadelect did not start it:"
+            " stop it, and disable its own service"
+        )
 
 
 # --- HTCondor's own HAD at a member's address ---

@@ -23,7 +23,7 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event, ForeignControllee, Handover, Reloaded
+from hadelect.core.events import Event, Handover, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
@@ -59,6 +59,7 @@ from hadelect.runtime.lock_file import lock_port
 from hadelect.runtime.membership import file_of, own_rules, unlike
 from hadelect.runtime.memory import Voters
 from hadelect.runtime.net import ports, tls
+from hadelect.runtime.net.knock import ELECTION
 from hadelect.runtime.net.peers import Peers
 from hadelect.runtime.net.ports import Datagrams, PortError, add_socket
 from hadelect.runtime.net.session import LocalMember
@@ -185,7 +186,7 @@ class Member:
         self._replication = client_of(config, self.driver, self.metrics.replicas, self._stand_in)
         self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._foreign = ForeignWatch(self._program, self._on_foreign)
+        self._foreign = ForeignWatch(lambda: self.config, self.hear)
         self._address = self._new_address_keeper()
         interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
@@ -209,7 +210,8 @@ class Member:
         if address is None or self.config.witness:
             return None
         unready = self._readiness.teller()
-        return Keeper(address, KeeperDeps(self.driver, unready, self._hand_over, self.log.warning))
+        deps = KeeperDeps(self.driver, unready, self._hand_over, self.log.warning)
+        return Keeper(address, deps)
 
     # --- start and stop ------------------------------------------------------------------------
 
@@ -313,16 +315,6 @@ class Member:
         busy = self._prepared.store.busy_for()
         if busy > max(DISK_SECONDS, self.rules.lease_ms / 1000):
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
-
-    def _program(self) -> tuple[str, ...]:
-        return () if self.config.witness else self.config.controllee.argv
-
-    def _on_foreign(self, pid: int) -> None:
-        name = self.config.controllee.argv[0].rpartition("/")[2]
-        words = f"{name} runs on {self.rules.me} with pid {pid}, and hadelect did not start it"
-        self.hear(
-            ForeignControllee(f"{words}: stop it, and disable its own service" if pid else "")
-        )
 
     async def _hand_over(self, to: str, because: str) -> bool:
         answer = await self.driver.ask(
@@ -650,7 +642,6 @@ class EventLog(Observer):
 # checks through which one a call came: members must use TCP, commands must use the socket.
 # Calls of unknown methods are counted and dropped (transport.py).
 
-ELECTION = "hadelect.v1.Election"
 # gRPC starts its threads with its first server. After each message they look for more work ten
 # times. Timers that slip by 250 ms would save another seventh of the CPU at rest. But on a busy
 # machine about one message in some thousand is only seen at such a look.
