@@ -165,9 +165,21 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
     help="Although the old scheduler cannot be killed (you vouch for its death), the state is too"
     " old or deleted, the last changes would be lost, or the primary leads. Needs --reason.",
 )
+@click.option(
+    "--even-if-not-ready",
+    is_flag=True,
+    help="Although the other member cannot take the service address or the state.",
+)
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
-    source: ConfigSource, member: str, to: str, dry_run: bool, wait: float, reason: str, force: bool
+    source: ConfigSource,
+    member: str,
+    to: str,
+    dry_run: bool,
+    wait: float,
+    reason: str,
+    force: bool,
+    even_if_not_ready: bool,
 ) -> CommandReply:
     """Move the leadership and its scheduler to another member, without overlap."""
     if force and not reason.strip():
@@ -177,6 +189,7 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     pool = pool_to_change(source)
     to = await entry_of(pool, to or member)
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
+    request.even_if_not_ready = even_if_not_ready
     return await move(pool, request)
 
 
@@ -185,6 +198,8 @@ async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
     until = boottime() + request.wait_seconds
     before = _leader(await ask(pool))
     reply = await send(pool, request, request.wait_seconds)
+    if reply.warning:
+        print_line(f"hadelect: warning: {reply.warning}", err=True)
     if request.dry_run or not reply.ok:
         return reply
     with if_interrupted("the scheduler moves all the same; see `hadelect status`"):

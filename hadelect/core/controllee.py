@@ -12,7 +12,7 @@
 
 from typing import assert_never
 
-from hadelect.core import candidate, commands, replica_gate
+from hadelect.core import candidate, commands, cooldown, replica_gate
 from hadelect.core.candidate import give_up
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
 from hadelect.core.events import (
@@ -63,7 +63,6 @@ from hadelect.core.vocabulary import (
 RESTART_SECOND_MS = 250  # Pause before the second restart; the first one is at once.
 RESTART_LONGEST_MS = 30_000
 RESTARTS_ALONE = 5  # Nobody else could lead: wait as before this restart (2 s), or longer.
-RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 STORE_RETRY_MS = 1_000
 NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
 
@@ -109,10 +108,11 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
 
 
 def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Whether the scheduler would be of use here decides only who stands first."""
-    if state.fitness.unready == asked.because:
+    """Whether the scheduler would be of use here decides who stands first, and planned moves."""
+    fitness = replace(state.fitness, unready=asked.because, is_unable=asked.is_unable)
+    if fitness == state.fitness:
         return
-    state.fitness, state.report_due = replace(state.fitness, unready=asked.because), state.now
+    state.fitness, state.report_due = fitness, state.now
     if asked.because:
         state.log(Kind.NOT_READY, because=asked.because)
     else:
@@ -342,11 +342,7 @@ def try_again(rules: Rules, state: Draft) -> None:
 
 
 def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Resign, and do not stand before the cooldown is over. Relapses double the cooldown."""
-    relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
-    cooldown = rules.unfit_cooldown_ms * 2 ** min(relapses, RELAPSES_COUNTED)
-    state.fitness = replace(state.fitness, until=Millis(state.now + cooldown))
-    state.relapses = relapses + 1
+    cooldown.begin(rules, state)
     begin_resign(rules, state, leaving)
 
 
@@ -478,7 +474,7 @@ def store_works(state: Draft, serial: int) -> None:
 def recover(state: Draft) -> None:
     """After the cooldown, the member is fit again. After a disk failure, try to write again."""
     if state.fitness.until is not None and state.now >= state.fitness.until:
-        state.fitness = replace(state.fitness, controllee="", state="", until=None)
+        cooldown.end(state)
         state.log(Kind.COOLDOWN_OVER)
     if state.fitness.store and state.now >= state.fitness.store_retry_at:
         state.fitness = replace(state.fitness, store_retry_at=Millis(state.now + STORE_RETRY_MS))
@@ -491,7 +487,8 @@ def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     """
     fitness, waits = state.fitness, state.restart_at is not None
     forgets = waits or bool(fitness.until or fitness.store or state.exits or state.relapses)
-    state.fitness = replace(fitness, controllee="", state="", until=None, store_retry_at=state.now)
+    state.fitness = replace(fitness, has_made_way=False, store_retry_at=state.now)
+    cooldown.end(state)
     state.exits, state.relapses = (), 0
     state.restart_at = state.now if waits else None
     state.report_due = state.now  # Peers hear at once that it is fit.
@@ -658,7 +655,7 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     old, new = state.replica, changed.replica
     if old is None:
         return  # Replication is not configured.
-    state.replica = new
+    state.replica, state.hears_replication = new, not changed.silent
     # A silent daemon's lag goes on from its last report: 2 s at 10.0 is 5 s at 13.0. If it was 0,
     # the client has put in the length of the silence, and that counts from now.
     if not (changed.silent and old.lag_ms):

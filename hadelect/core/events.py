@@ -42,6 +42,15 @@ class PeerRefused:
     because: str
     hello: Hello | None = None  # The peer's Hello, if that can be believed.
     lacks_state: str = ""  # Of the lock: why the scheduler's state is not here either.
+    is_twin: bool = False  # It is a second machine under the name of a peer (twins.py).
+
+
+@frozen_struct
+class HandshakeFailed:
+    """A hadelect with another authority or another TLS setting answers at this peer's address."""
+
+    peer: Name
+    because: str
 
 
 @frozen_struct
@@ -80,6 +89,7 @@ class ReadinessChanged:
     """Why the scheduler would be of no use on this machine yet; empty text: it would be."""
 
     because: str
+    is_unable: bool = False  # It cannot take the service address or the state.
 
 
 @frozen_struct
@@ -149,6 +159,16 @@ class Handover:
     because: str
     force: bool = False
     dry_run: bool = False
+    even_if_not_ready: bool = False  # Also if the successor cannot take the address or the state.
+
+
+@frozen_struct
+class MakeWay:
+    """The leader has found that its scheduler is of no use here, and that `to` could do better."""
+
+    id: int
+    to: Name
+    because: str
 
 
 @frozen_struct
@@ -241,7 +261,7 @@ class Reloaded:
 
 
 Order = (
-    Handover | Drain | Retry | ChangePool | ForcePool | HoldPool | Restart
+    Handover | MakeWay | Drain | Retry | ChangePool | ForcePool | HoldPool | Restart
 )  # An operator waits for the Answer.
 Command = Order | Shutdown
 
@@ -249,6 +269,7 @@ Event = (
     Tick
     | Received
     | PeerRefused
+    | HandshakeFailed
     | DeathNotice
     | SupervisorReady
     | OrphanStillRunning
@@ -261,6 +282,7 @@ Event = (
     | Persisted
     | PersistFailed
     | Handover
+    | MakeWay
     | Drain
     | Retry
     | ChangePool

@@ -10,7 +10,7 @@
    majority: the later term stays; the earlier leader has lost its authority already.
 """
 
-from hadelect.core import replica_gate
+from hadelect.core import cooldown, replica_gate
 from hadelect.core.effects import ChangeTerm, Emit, Send
 from hadelect.core.events import PeerRefused, Persisted
 from hadelect.core.frozen import replace
@@ -75,6 +75,7 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     backers = ", ".join(name for name in (*rules.voters, LOCK) if name in candidacy.grants)
     elected = logged(Kind.ELECTED, voters=backers, because=str(candidacy.reason))
     change_role(rules, state, Role.LEADER, candidacy.cause, elected)
+    cooldown.on_elected(rules, state, leading.old, candidacy.cause)
     replica_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
     # Written because others may ask after a power cut which term was led.

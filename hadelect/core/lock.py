@@ -22,6 +22,9 @@ it to itself: a `Lock` answers the member's messages from what it finds on the f
    whose rename has failed: a write makes its machine forget an old listing.
 8. A second file has the state mark (marks.py) in its name. The holder renames it before it renames
    the lock, so whoever sees the lock's new name sees the mark, too.
+9. A `disable` may begin while the file server is away. When it is back, any member that knows of
+   the hold writes it into a lock that nobody holds. So a member that loses its disk later learns of
+   the hold there, even if the holder is cut off.
 """
 
 from collections.abc import Generator
@@ -318,15 +321,13 @@ class Lock:
         return (OffersConfig((yield from self._ask(Read(self._claim.config)))),)
 
     def _keep(self, config: PoolConfig) -> Answers:
-        """Only the holder writes; its next name shows the new one to all others at once."""
-        claim = self._claim
-        if not self._holds or config.id < claim.config:
-            return ()
-        if config.id > claim.config:
+        """Write a newer one; the next name of the lock shows it to all others at once."""
+        claim, holder = self._claim, self._me if self._holds else None
+        may_write = self._holds or (config.now.hold and self._denial(None) is None)
+        if may_write and config.id > claim.config:
             yield from self._ask(Write(config))
-            if not (yield from self._rename(replace(claim, config=config.id))):
-                return ()
-        return (HoldsConfig(config.id),)
+            yield from self._rename(replace(claim, holder=holder, config=config.id))
+        return (HoldsConfig(config.id),) if self._holds and self._claim.config == config.id else ()
 
     def _state(self) -> PeerState:
         claim = self._claim

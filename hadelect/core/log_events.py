@@ -60,6 +60,11 @@ class Kind(Enum):
     # How a leadership ends.
     RESIGNS = "stops its scheduler: {because}"
     RESIGNS_TO = "stops its scheduler, in favour of {successor}: {because}"
+    SUCCESSOR_DECLINES = "does not wait for {successor}, which cannot take over: {because}"
+    PRIMARY_WAITS = (
+        "the primary {primary} has failed {failures} times soon after it took its place back, so it"
+        " waits {wait_ms} s; once it is repaired: `hadelect handover --to {primary}`"
+    )
     RESIGNED = "{because}"
     LEASE_RAN_OUT = "its authority ran out: not enough members acked an Alive in time"
     LOCK_RAN_OUT = "its authority ran out: it could not renew the lock in time"
@@ -76,6 +81,9 @@ class Kind(Enum):
 
     # The pool.
     PEER_REFUSED = "{refusal}"
+    TWIN_REFUSED = "refuses a second machine as {peer}: {because}"
+    TWIN_CHOSEN = "two machines use the name {member}: only the vote of machine {machine} counts"
+    PEER_UNVERIFIED = "does not lead: {obstacle}"
     TERM_NOT_BELIEVED = (
         "{peer} says that it knows term {term}, which cannot be: not believed; look after its"
         " HAD_STATE_DIR and its release"

@@ -11,6 +11,7 @@ from hadelect.core import (
     candidate,
     commands,
     controllee,
+    drain,
     hold,
     leader,
     marks,
@@ -18,11 +19,13 @@ from hadelect.core import (
     pool_config,
     replica_gate,
     resign,
+    twins,
     voter,
 )
 from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
 from hadelect.core.events import (
     ChangePool,
+    Command,
     CommandFinished,
     ControlleeChanged,
     DeathNotice,
@@ -31,7 +34,9 @@ from hadelect.core.events import (
     ForcePool,
     ForeignControllee,
     Handover,
+    HandshakeFailed,
     HoldPool,
+    MakeWay,
     OrphanStillRunning,
     PeerRefused,
     Persisted,
@@ -54,6 +59,7 @@ from hadelect.core.messages import (
     Alive,
     AliveAck,
     AskHandover,
+    AskState,
     Controllee,
     Goodbye,
     Hello,
@@ -70,18 +76,21 @@ from hadelect.core.messages import (
     Refused,
     Report,
     Resign,
+    StateReply,
     Vote,
     VoteRequest,
     Withdraw,
 )
 from hadelect.core.queries import (
     blocking_misfits,
+    is_drained,
     leader_lives,
     longest_lease,
     reaches,
     standing_of,
     unfit_because,
     unready_because,
+    unverified_peer,
     with_doubt,
 )
 from hadelect.core.replica_gate import UNKNOWN_YET
@@ -221,6 +230,10 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
     dispatch(rules, state, event)
     mode.go_on(rules, state)
+    if state.draining is not None:
+        drain.go_on(rules, state, state.draining)
+    if state.leaving is not None:
+        resign.watch_successor(rules, state, state.leaving)
     if state.leading is not None and state.replica is not None:
         keep_marked(rules, state)
     if state.leaderless is not None:
@@ -256,6 +269,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             on_received(rules, state, sender, message)
         case PeerRefused():
             on_peer_refused(rules, state, event)
+        case HandshakeFailed():
+            on_handshake_failed(rules, state, event)
         case DeathNotice():
             resign.on_notice(rules, state, event)
         case SupervisorReady():
@@ -278,10 +293,20 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             on_persisted(rules, state, event)
         case PersistFailed():
             controllee.on_persist_failed(rules, state, event)
+        case Reloaded():
+            on_reloaded(rules, state, event)
+        case _:
+            dispatch_command(rules, state, event)
+
+
+def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
+    match event:
         case Handover():
             resign.on_handover(rules, state, event)
+        case MakeWay():
+            resign.on_make_way(rules, state, event)
         case Drain():
-            resign.on_drain(rules, state, event)
+            drain.on_drain(rules, state, event)
         case Retry():
             controllee.on_retry(rules, state, event)
         case ChangePool():
@@ -294,8 +319,6 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             controllee.on_restart(rules, state, event)
         case Shutdown():
             resign.on_shutdown(rules, state, event)
-        case Reloaded():
-            on_reloaded(rules, state, event)
         case _:
             assert_never(event)
 
@@ -317,6 +340,9 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
         if because:  # Otherwise only its Hello counted: `hear_config` has read it.
             state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=happening(refused))
         return
+    if refused.is_twin:
+        twins.on_refused(rules, state, refused)
+        return
     view = state.peer(refused.sender)
     news = is_refusal_news(view, because, state.now)
     if hello or not reaches(rules, view, state.now):  # Else a second process used its name.
@@ -335,6 +361,15 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
         mode.on_misfit(rules, state, hello)
 
 
+def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> None:
+    if failed.peer not in rules.peers:
+        return
+    before, view = unverified_peer(rules, state), state.peer(failed.peer)
+    state.update_peer(replace(view, unverified_because=failed.because, unverified_at=state.now))
+    if (obstacle := unverified_peer(rules, state)) and not before:
+        state.warn(Kind.PEER_UNVERIFIED, obstacle=obstacle)
+
+
 def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
     """Whether the reason is new. Two HADs with one name change it for ever, so limit the rate."""
     changed = because != view.refused_because or because != view.logged_refusal
@@ -344,6 +379,8 @@ def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
 def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     if sender not in rules.peers:
         return
+    if rules.machines and not is_from_counted_machine(rules, state, sender, message):
+        return  # Its stream is about to be closed.
     match message:
         case Probe(_, sent_at):
             goes_on = state.leading is not None and state.now < state.leading.deadline
@@ -358,12 +395,17 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             view = state.peer(sender)
             if view.standing and view.life != life:
                 view = replace(view, standing=after_restart(view.standing))
-            view = replace(view, version=version, life=life, agrees=agrees)
+            view = replace(view, version=version, life=life, agrees=agrees, machine=message.machine)
             state.update_peer(heard(view, state.now))
             leader.on_peer_connected(rules, state, sender)
             pool_config.offer_to(state, sender)
         case _:
             note_sender(rules, state, sender, message)
+
+
+def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: Message) -> bool:
+    """A Hello says whose stream begins. The handshake has judged it already."""
+    return type(message) is Hello or rules.counts_machine(sender, state.peer(sender).machine)
 
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
@@ -414,7 +456,9 @@ def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
 
 def heard(view: PeerView, now: Millis, standing: PeerState | None = None) -> PeerView:
     """Mark the peer as alive and compatible. Its last `standing` is valid until the next one."""
-    view = replace(view, heard_at=now, gone=False, refused_because="", lacks_state="")
+    view = replace(
+        view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""
+    )
     if standing is None:
         return view
     was_new = view.was_new or (standing.never_saw_leader and standing.role is Role.PASSIVE)
@@ -442,7 +486,15 @@ def peer_state_in(message: Message) -> PeerState | None:
     match message:
         case Report(standing):
             return standing
-        case Alive() | AliveAck() | PreVote() | PreVoteReply() | Refused():
+        case (
+            Alive()
+            | AliveAck()
+            | PreVote()
+            | PreVoteReply()
+            | Refused()
+            | AskState()
+            | StateReply()
+        ):
             return message.standing
         case _:
             return None
@@ -472,6 +524,10 @@ def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message)
             resign.on_resign(rules, state, sender, message)
         case AskHandover():
             resign.on_ask_handover(rules, state, sender, message)
+        case AskState():
+            drain.on_ask_state(rules, state, sender, message)
+        case StateReply():
+            drain.on_state_reply(state, sender, message)
         case HoldsConfig():
             pool_config.on_holds(state, sender, message)
             hold.on_holds(state, sender, message)
@@ -607,7 +663,7 @@ def ask_for_place(rules: Rules, state: Draft) -> None:
 
 def could_lead(rules: Rules, state: State) -> bool:
     """Whether only the living leader prevents this member from leading."""
-    if unfit_because(rules, state) or state.record.drained or state.ending:
+    if unfit_because(rules, state) or is_drained(state) or state.ending:
         return False
     if state.durable < state.promise_serial:
         return False  # The disk may hang: then it could not even vote for itself.
@@ -637,6 +693,8 @@ def wake_at(own: Rules, state: State) -> Millis:
         instants.append(fitness.until)
     if fitness.store:
         instants.append(fitness.store_retry_at)
+    if state.draining is not None:
+        instants.append(drain.due(rules, state.draining))
     return min(instants)
 
 

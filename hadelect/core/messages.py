@@ -69,6 +69,11 @@ class PeerState:
     lock: str = ""  # Mode lock: names the lock that its leader uses; "" = not known.
     mark: StateMark | None = None  # It is that of its record; an earlier release has none.
     mark_is_stored: bool = False  # That mark has reached its disk.
+    is_unable: bool = False  # `unready_because` is so grave that a planned move would do harm.
+    declines: bool = False  # A planned move that is under way should not wait for this member.
+    has_made_way: bool = False  # It has left a leadership because of its trouble (cooldown.py).
+    twins: tuple[Name, ...] = ()  # It has seen two machines under each of these names.
+    faults: tuple[str, ...] = ()  # What degrades the pool, although this member may be fit.
 
 
 @frozen_struct
@@ -83,6 +88,7 @@ class Hello:
     agrees: bool = True  # It can take an agreed configuration; the first release cannot.
     replication: str = ""  # HOST:PORT of its replication daemon; "" = none, or not told.
     double: bool = False  # It refuses the receiver: it hears another process of that name.
+    machine: str = ""  # The id of its machine (twins.py); an earlier release has none.
 
 
 @frozen_struct
@@ -205,6 +211,20 @@ class AskHandover:
 
 
 @frozen_struct
+class AskState:
+    """The sender needs the receiver's state as it is after this message (drain.py)."""
+
+    round: Millis  # Identifies the question; sent back in the answer.
+    standing: PeerState
+
+
+@frozen_struct
+class StateReply:
+    round: Millis
+    standing: PeerState
+
+
+@frozen_struct
 class OffersConfig:
     """The agreed configuration that the sender has, or offers as leader (pool_config.py)."""
 
@@ -263,6 +283,8 @@ Message = (
     | Withdraw
     | Resign
     | AskHandover
+    | AskState
+    | StateReply
     | OffersConfig
     | HoldsConfig
     | ProposesLease

@@ -19,6 +19,7 @@ has had its first leader. This is Raft's joint consensus for a single value.
 
 from collections.abc import Iterable
 
+from hadelect.core import twins
 from hadelect.core.effects import Record, Send
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
@@ -107,6 +108,7 @@ def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]
     seats = now.seats + tuple([old_seats[name] for name in leaving])
     lists = tuple([electors(own, one) for one in (now, before) if one])
     changed = replace(own, identity=identity, lists=lists, seats=seats, guests=others)
+    changed = replace(changed, machines=twins.counted_machines(own, config))
     return with_lease(changed, now.lease_ms)
 
 
@@ -129,8 +131,8 @@ def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
 
 def settings_of(rules: Rules) -> PoolSettings:
     seats = rules.seats or tuple(range(len(rules.voters)))
-    identity = rules.identity
-    return PoolSettings(identity.members, identity.witnesses, seats, rules.lease_ms, rules.hold)
+    members, witnesses = rules.identity.members, rules.identity.witnesses
+    return PoolSettings(members, witnesses, seats, rules.lease_ms, rules.hold, rules.machines)
 
 
 def settings_with(
@@ -143,9 +145,9 @@ def settings_with(
             taken[name] = seat_for(name, list(taken.values()))
     seats = tuple([taken[name] for name in members + witnesses])
     hold = config.now.hold
-    return PoolSettings(
-        members, witnesses, seats, lease_ms, hold if hold and hold.holder in members else None
-    )
+    hold = hold if hold and hold.holder in members else None
+    machines = twins.kept(config.now.machines, members + witnesses)
+    return PoolSettings(members, witnesses, seats, lease_ms, hold, machines)
 
 
 def seat_for(name: Name, taken: list[int]) -> int:
@@ -383,7 +385,7 @@ def press_for_lease(own: Rules, state: Draft, wish: LeaseWish) -> None:
         state.lease_wish = None
     elif leading is not None:
         rules = rules_in_force(own, state)
-        if may_change_lease(rules, state):
+        if may_begin_change(rules, state):
             state.lease_wish = None  # One change after the other: now it is its turn.
             on_proposed_lease(rules, state, word)
     elif state.leader is not None and state.now - wish.told_at >= own.heartbeat_ms:
@@ -391,14 +393,14 @@ def press_for_lease(own: Rules, state: Draft, wish: LeaseWish) -> None:
         state.do(Send(state.leader, word))
 
 
-def may_change_lease(rules: Rules, state: State) -> bool:
+def may_begin_change(rules: Rules, state: State) -> bool:
     hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
     return not (hindrance or upgrades_first(state.peers))
 
 
 def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:
     leading, config = state.leading, state.record.config
-    if leading is None or config is None or not may_change_lease(rules, state):
+    if leading is None or config is None or not may_begin_change(rules, state):
         return
     if config.now.lease_ms == proposed.lease_ms:
         return
@@ -583,9 +585,12 @@ def go_on(own: Rules, state: Draft) -> None:
     update_peers(own, state)
     if state.lease_wish is not None:
         press_for_lease(own, state, state.lease_wish)
-    leading = state.leading
-    if leading is None or state.leaving is not None:
+    if state.leading is None or state.leaving is not None:
         return
+    if twins.has_news(state) and may_begin_change(rules := rules_in_force(own, state), state):
+        assert state.record.config is not None
+        twins.choose(rules, state, state.record.config)
+    leading = state.leading
     if leading.offer is None:
         if offered := next_offer(own, state, leading.change):
             make_offer(own, state, offered)

@@ -11,7 +11,16 @@ from hadelect.core.frozen import replace
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, PeerState
 from hadelect.core.state import LONG_AGO, PeerView, Promise, State
-from hadelect.core.text import Reason, Topic, because, force_without, held, hindrance, stranger
+from hadelect.core.text import (
+    Reason,
+    Topic,
+    because,
+    force_without,
+    held,
+    hindrance,
+    may_belong_elsewhere,
+    stranger,
+)
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     CALL_MS,
@@ -192,6 +201,27 @@ def refuses_as_double(rules: Rules, state: State) -> str:
         is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
         if peer.misfit and peer.misfit.double and is_recent:
             return f"{peer.name} hears another HAD under this name: stop the one that is a copy"
+    return ""
+
+
+def is_calling(rules: Rules, peer: PeerView, now: Millis) -> bool:
+    """Return whether a second machine still calls under this peer's name."""
+    return peer.twin is not None and now - peer.twin.at < rules.lease_ms + CALL_MS
+
+
+def unverified_peer(rules: Rules, state: State) -> str:
+    """Return why a new member must not take a peer's silence for its death, or "" if it may.
+
+    Only mode none leads because of silence. A member that has ever been part of the pool goes on:
+    otherwise one wrong certificate would prevent every failover.
+    """
+    if rules.counts_votes or state.record.config is not None or led_term(state) != NO_TERM:
+        return ""
+    if rules.has_majority((rules.me, *reached(rules, state, state.now))):
+        return ""
+    for peer in state.peers:
+        if peer.unverified_because and state.now - peer.unverified_at < rules.lease_ms + CALL_MS:
+            return may_belong_elsewhere(peer.name, peer.unverified_because)
     return ""
 
 
@@ -400,6 +430,13 @@ def why_stopped(state: State) -> str:
 
 def unfit_because(rules: Rules, state: State) -> str:
     """Why this member should not lead; empty = it is fit."""
+    return (
+        barred_because(rules, state) or cooling_because(rules, state) or waits_because(rules, state)
+    )
+
+
+def barred_because(rules: Rules, state: State) -> str:
+    """Return why this member cannot lead until somebody changes something, or ""."""
     if other_mode := mode_trouble(rules, state):
         return other_mode
     if rules.witness:
@@ -409,12 +446,19 @@ def unfit_because(rules: Rules, state: State) -> str:
     if rules.never_leads:
         return stranger(rules.me)
     fitness = state.fitness
-    if lasting := fitness.leftover or fitness.store or fitness.foreign or fitness.program:
-        return lasting
+    return fitness.leftover or fitness.store or fitness.foreign or fitness.program
+
+
+def cooling_because(rules: Rules, state: State) -> str:
+    """Return why this member is in a cooldown that makes it unfit, or ""."""
+    fitness = state.fitness
     if fitness.controllee:
         return f"{fitness.controllee}; once that is repaired: `hadelect retry {rules.me}`"
-    if fitness.state:
-        return fitness.state
+    return fitness.state
+
+
+def waits_because(rules: Rules, state: State) -> str:
+    """Return what this member must wait for before it can lead, or ""."""
     if state.controllee.state is ControlleeState.STOP_FAILED:
         return "stop_failed: its scheduler cannot be killed"
     if state.role is Role.PRE:
@@ -429,7 +473,23 @@ def unfit_because(rules: Rules, state: State) -> str:
         return lost
     if state.replica is not None and state.replica.problem:
         return state.replica.problem
-    return misfits_in_words(rules, state)
+    return misfits_in_words(rules, state) or unverified_peer(rules, state)
+
+
+def declines(rules: Rules, state: State) -> bool:
+    """Return whether a planned move to this member cannot succeed, however long the leader waits.
+
+    A daemon that is only being restarted is worth waiting for.
+    """
+    copy = state.replica
+    refuses_state = copy is not None and bool(
+        copy.hindrance or (copy.problem and state.hears_replication)
+    )
+    return refuses_state or state.fitness.is_unable or bool(barred_because(rules, state))
+
+
+def is_drained(state: State) -> bool:
+    return state.record.drained or state.draining is not None
 
 
 def lock_trouble(rules: Rules, state: State) -> str:
@@ -472,9 +532,13 @@ def obstacle(rules: Rules, state: State, now: Millis) -> str:
 
 def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     """All reasons why this member does not stand for leader now, the gravest first."""
-    if unfit := unfit_because(rules, state):
+    unfit = unfit_because(rules, state)
+    if state.fitness.until is not None and best_successor(rules, state, now) is None:
+        # A cooldown ends when no other member could lead.
+        unfit = barred_because(rules, state) or waits_because(rules, state)
+    if unfit:
         yield hindrance(Topic.UNFIT, because=unfit, **cooldown(state, now))
-    if state.record.drained:
+    if is_drained(state):
         yield drained(state.record.drained_because)
     if state.ending:
         yield hindrance(Topic.ENDING)
@@ -620,23 +684,30 @@ def leads(rules: Rules, peer: PeerView, now: Millis) -> bool:
     return says and reaches(rules, peer, now)
 
 
-Turn = tuple[bool, int]  # Who stands first: the lower.
+Turn = tuple[bool, bool, int]  # Who stands first: the lower.
 
 
 def unready_because(state: State) -> str:
     """Return why this member should lead only if nobody else can, or "" if there is no reason."""
+    fitness = state.fitness
+    if fitness.unready or fitness.trouble:
+        return fitness.unready or fitness.trouble
     is_hindered = state.replica is not None and bool(state.replica.hindrance)
-    return state.fitness.unready or ("there is a warning about its state" if is_hindered else "")
+    return "there is a warning about its state" if is_hindered else ""
 
 
 def own_turn(rules: Rules, state: State) -> Turn:
-    """Members whose scheduler would be of no use yet come last, then HAD_LIST decides."""
-    return (bool(unready_because(state)), rules.position(rules.me))
+    """Ready members come first, and those that cannot take the address or the state come last.
+    Among equals, HAD_LIST decides.
+    """
+    return (state.fitness.is_unable, bool(unready_because(state)), rules.position(rules.me))
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
-    unready = peer.standing is not None and bool(peer.standing.unready_because)
-    return (unready, rules.position(peer.name))
+    says, position = peer.standing, rules.position(peer.name)
+    if says is None:
+        return (False, False, position)
+    return (says.is_unable, bool(says.unready_because), position)
 
 
 def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) -> int:
@@ -687,6 +758,17 @@ def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
     return one.leader < other.leader
 
 
+def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
+    """Return what may lead to two schedulers, and is not shown as a member that is unfit."""
+    twins = [
+        peer.twin.because
+        for peer in state.peers
+        if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now)
+    ]
+    foreign = state.fitness.foreign
+    return (foreign, *twins) if foreign and rules.never_leads else tuple(twins)
+
+
 def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
     """This member's report about itself."""
     unfit = unfit_because(rules, state)
@@ -705,7 +787,7 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         vote_embargoed=is_vote_embargoed(rules, state, now),
         fit=not unfit,
         unfit_because=unfit,
-        drained=state.record.drained,
+        drained=is_drained(state),
         hears=hears,
         controllee=state.controllee,
         replica=copy_for_peers(copy_now(state, now), hears),
@@ -719,4 +801,9 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         lock=lock_of_leader(rules, state) if rules.uses_lock else "",
         mark=state.record.mark,
         mark_is_stored=state.durable >= state.mark_serial,
+        is_unable=state.fitness.is_unable,
+        declines=declines(rules, state),
+        has_made_way=state.fitness.has_made_way,
+        twins=tuple([peer.name for peer in state.peers if peer.has_twin]),
+        faults=faults_of(rules, state, now),
     )

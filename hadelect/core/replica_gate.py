@@ -397,8 +397,8 @@ def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
     return min(could, key=rules.position, default=None)
 
 
-def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why a planned move would lose changes or delay the start, or "" if it would not."""
+def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
+    """Return why a planned move would lose the last changes, or "" if it would not."""
     mine = state.replica
     if mine is None:
         return ""
@@ -409,7 +409,12 @@ def handover_refusal(rules: Rules, state: State, to: Name | None) -> str:
             f"{to} would not get its last changes, the replication daemons of both cannot talk:"
             f" {because}; repair that, or lose the changes with --force"
         )
-    theirs = reported_copy(state.peer(to)) if to is not None else None
+    return ""
+
+
+def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
+    """Return why that member could not start on its copy soon, or "" if it could."""
+    theirs = reported_copy(state.peer(to)) if to is not None and state.replica else None
     if theirs is not None and theirs.hindrance:
         return f"{to} may not start on the state: {theirs.hindrance}; --force moves anyway"
     if theirs is None or not too_old(rules, state, theirs):

@@ -5,28 +5,32 @@
    *all*.
 2. The successor stands at once; the others wait `successor_ms`, then stand by priority.
 3. Before the stop a handover may be refused; after Resign the old leader needs a new term.
-4. A clean stop writes down which promise still holds. After that record nothing is promised.
+4. If the successor reports during the stop that it cannot take over, the leader names another one.
+   If there is none and the leader need not go, it names itself.
+5. A clean stop writes down which promise still holds. After that record nothing is promised.
 """
 
-from hadelect.core import commands, planned_stop, replica_gate
+from hadelect.core import commands, cooldown, planned_stop, replica_gate
 from hadelect.core.candidate import schedule, start_candidacy
-from hadelect.core.effects import Quit
-from hadelect.core.events import ControlleeChanged, DeathNotice, Drain, Handover, Shutdown
+from hadelect.core.effects import Answer, Quit
+from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.lease import proves, release
 from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
 from hadelect.core.queries import (
     active_promise,
+    barred_because,
     best_successor,
     is_backed,
     is_candidate_peer,
     leader_lives,
+    reaches,
     unready_because,
 )
 from hadelect.core.roles import change_role, to_passive
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
-from hadelect.core.text import LONGEST_STORED_REASON, end_of, held, shortened, stranger
+from hadelect.core.text import end_of, held, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
     PLANNED,
@@ -76,7 +80,9 @@ def continue_resign(rules: Rules, state: Draft) -> None:
         return
     if commands.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
         return
-    if replica_gate.owes_flush(state, leading):
+    if takes_place_back(rules, state, leaving):
+        stand_again(rules, state, leaving)
+    elif replica_gate.owes_flush(state, leading):
         replica_gate.flush(rules, state, leaving)
     else:
         resign(rules, state, leaving)
@@ -94,7 +100,10 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
     state.send(rules.peers, word)
-    if leaving.command:
+    if leaving.command and leaving.called_off:
+        text = f"the scheduler was stopped, but {leaving.called_off}; see `hadelect status`"
+        state.do(Answer(leaving.command, ok=False, text=text, unknown=True))
+    elif leaving.command:
         to = leaving.successor or "whoever is fit"
         state.answer(leaving.command, f"resigned from term {state.term} in favour of {to}", ok=True)
 
@@ -106,8 +115,79 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
-    if not replica_gate.handover_refusal(rules, state, sender):
+    if state.now >= state.primary.waits_until and not move_refusal(rules, state, sender):
+        cooldown.on_primary_served(state)
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
+
+
+def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
+    """Hand over because of this leader's own trouble, and stay away for the cooldown."""
+    if state.leading is None or state.leaving:
+        refusal = f"{rules.me} does not lead any more"
+    else:
+        refusal = cooldown.make_way_refusal(rules, state, asked)
+    if refusal := refusal or move_refusal(rules, state, asked.to):
+        state.answer(asked.id, refusal, ok=False)
+        return
+    trouble = f"as leader: {asked.because}; once that is repaired: `hadelect retry {rules.me}`"
+    state.fitness = replace(state.fitness, trouble=trouble, has_made_way=True)
+    cooldown.begin(rules, state)
+    begin_resign(rules, state, ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id))
+
+
+# --- A successor that cannot take over any more ---
+
+
+def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
+    """Stop waiting for a successor that declines; this is called after every event."""
+    if leaving.successor is None or leaving.insists:
+        return
+    because = declined(rules, state, leaving.successor)
+    if not because:
+        return
+    other = replica_gate.successor(rules, state)
+    if other is not None and not declined(rules, state, other):
+        state.leaving = replace(leaving, successor=other)
+    elif may_stay(rules, state, leaving):
+        called_off = f"{leaving.successor} cannot take over: {because}"
+        state.leaving = replace(leaving, successor=None, called_off=called_off)
+    else:
+        return  # Our last copy is better there than nowhere.
+    state.warn(Kind.SUCCESSOR_DECLINES, successor=leaving.successor, because=because)
+    replica_gate.cancel(state)
+    continue_resign(rules, state)
+
+
+def declined(rules: Rules, state: State, name: Name) -> str:
+    """Return the reason if that member reports that it cannot take over, or ""."""
+    view = state.peer(name)
+    says = view.standing
+    if says is None or not reaches(rules, view, state.now):
+        return ""
+    if says.drained:
+        return "it is being drained"
+    return (says.unfit_because or says.unready_because) if says.declines else ""
+
+
+def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
+    """Return whether this leader could go on if its move is called off."""
+    must_go = state.ending or state.record.drained or barred_because(rules, state)
+    return leaving.cause in (Cause.HANDOVER, Cause.PRIMARY) and not must_go
+
+
+def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
+    return bool(leaving.called_off) and may_stay(rules, state, leaving)
+
+
+def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
+    """Resign in our own favour: the supervisor has closed this term. No last copy is made."""
+    assert state.leading is not None
+    proof = DeathProof(state.term, rules.me, leaving.secret)
+    unflushed = state.record.planned_end if replica_gate.owes_flush(state, state.leading) else None
+    resign(rules, state, replace(leaving, successor=rules.me, unflushed=unflushed or NO_TERM))
+    why = logged(Kind.RESIGNED, because=leaving.called_off)
+    state.wanted = replace(released_candidacy(Cause.HANDOVER, why, proof), named=True)
+    start_candidacy(rules, state)
 
 
 # --- Operators' commands ---
@@ -115,7 +195,8 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
 
 def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
     successor = asked.to or replica_gate.successor(rules, state)
-    leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id)
+    insists = asked.force or asked.even_if_not_ready
+    leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id, insists=insists)
     if refusal := handover_refusal(rules, state, asked):
         state.answer(asked.id, refusal, ok=False)
     elif asked.dry_run:
@@ -150,8 +231,48 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
         return unfit_peer(rules, state, asked.to)
     if not asked.to and not asked.force and best_successor(rules, state, state.now) is None:
         return "no other member is reachable, fit and not drained; `hadelect status` says why"
+    return harm_of(rules, state, asked)
+
+
+def harm_of(rules: Rules, state: State, asked: Handover) -> str:
+    """Return the harm that this handover would do and that its options do not accept, or ""."""
     to = asked.to or replica_gate.successor(rules, state)
-    return "" if asked.force else replica_gate.handover_refusal(rules, state, to)
+    if asked.even_if_not_ready:
+        return "" if asked.force else leader_refusal(rules, state, to)
+    if unable := unable_successor(state, to):
+        return f"{unable}; `hadelect handover --even-if-not-ready` moves all the same"
+    return "" if asked.force else move_refusal(rules, state, to)
+
+
+def move_refusal(rules: Rules, state: State, to: Name | None) -> str:
+    """Return why no planned move to that member begins now, or "" if one may."""
+    return leader_refusal(rules, state, to) or replica_gate.copy_refusal(rules, state, to)
+
+
+def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
+    """Return why this leader should not leave now, whether or not that member is ready.
+
+    A change that is under way may remove the successor, or let only this member lead.
+    """
+    assert state.leading is not None
+    change = state.leading.change
+    wanted = (change.settings.members, change.settings.hold) if change else None
+    if wanted not in (None, (rules.identity.members, rules.hold)):
+        return "another command is changing the members, or pauses the pool: type this again"
+    return replica_gate.flush_refusal(rules, state, to)
+
+
+def unable_successor(state: State, to: Name | None) -> str:
+    """Return why that member cannot take the service address or the state, or "" if it can."""
+    says = state.peer(to).standing if to else None
+    return f"{to} cannot take over: {says.unready_because}" if says and says.is_unable else ""
+
+
+def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
+    """Return a warning if the successor is not ready, or ""."""
+    to = to or replica_gate.successor(rules, state)
+    says = state.peer(to).standing if to and to in rules.peers else None
+    return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
 
 
 def unfit_peer(rules: Rules, state: State, name: Name) -> str:
@@ -163,41 +284,6 @@ def unfit_peer(rules: Rules, state: State, name: Name) -> str:
     if view.standing.fit and not is_backed(rules, name, view.standing):
         return f"{name} hears too few voters to be elected"
     return f"{name} is not fit: {view.standing.unfit_because or 'it is starting'}"
-
-
-def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
-    """The setting is written to disk. A leader hands over first, or refuses if nobody can lead."""
-    leaves = state.leading is not None and asked.drained
-    if leaves and not asked.force and (refusal := drain_refusal(rules, state)):
-        state.answer(asked.id, refusal, ok=False)
-        return
-    why = shortened(asked.because, LONGEST_STORED_REASON) if asked.drained else ""
-    state.persist(replace(state.record, drained=asked.drained, drained_because=why))
-    state.report_due = state.now
-    word = "drained" if asked.drained else "undrained"
-    state.log(Kind.DRAINED if asked.drained else Kind.UNDRAINED, because=asked.because)
-    if leaves and state.leaving is None:
-        successor = replica_gate.successor(rules, state)
-        leaving = ResignState(successor, Cause.HANDOVER, f"drained: {asked.because}", asked.id)
-        begin_resign(rules, state, leaving)
-        return
-    state.answer(asked.id, f"{rules.me} is {word}", ok=True)
-    if state.role is Role.ELECTION and asked.drained:
-        to_passive(
-            rules, state, Cause.LOST_ELECTION, logged(Kind.MAY_NOT_STAND, obstacle="drained")
-        )
-
-
-def drain_refusal(rules: Rules, state: State) -> str:
-    """Why a leader cannot be drained; empty = it can."""
-    if successor := replica_gate.successor(rules, state):
-        return replica_gate.handover_refusal(rules, state, successor)
-    if rules.hold:
-        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
-    return (
-        "it leads, and no other member is reachable, fit and not drained: `hadelect status`"
-        " says why; --force leaves the pool without a leader"
-    )
 
 
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:

@@ -9,6 +9,7 @@ from enum import Enum
 from typing import Self
 
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
+from hadelect.core.events import Drain
 from hadelect.core.frozen import Frozen, astuple, frozen_struct, replace
 from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
@@ -33,6 +34,18 @@ NEVER = Millis(2**62)
 
 
 @frozen_struct
+class Twin:
+    """A second machine that calls under a peer's name, and is refused."""
+
+    machine: str
+    life: str
+    because: str
+    since: Millis  # Its first call.
+    at: Millis  # Its last call.
+    is_sure: bool = False  # It is not merely the peer itself after a restart.
+
+
+@frozen_struct
 class PeerView:
     """A peer, as last heard."""
 
@@ -51,6 +64,11 @@ class PeerView:
     lacks_state: str = ""  # See PeerRefused.
     logged_refusal: str = ""  # The last warning about it in the log.
     logged_refusal_at: Millis = LONG_AGO  # When that was logged.
+    machine: str = ""  # From its Hello.
+    twin: Twin | None = None  # The last one that called.
+    has_twin: bool = False  # Since our start, two machines have run under its name at once.
+    unverified_because: str = ""  # See HandshakeFailed; "" = the peer was heard since.
+    unverified_at: Millis = LONG_AGO  # When that handshake failed last.
 
 
 @frozen_struct
@@ -204,6 +222,26 @@ class ResignState:
     command: int = 0  # The operator's command to answer at the end; 0 = none.
     secret: str = ""  # Known already; Resign waits for HAD_POST_STOP.
     unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in Resign.
+    insists: bool = False  # The operator wants this successor, even if it cannot take over.
+    called_off: str = ""  # Why the successor cannot take over, if no other member could either.
+
+
+@frozen_struct
+class PendingDrain:
+    """The drain of a standby, while it waits for the answers of the other head nodes."""
+
+    order: Drain
+    since: Millis
+    waits_for: tuple[Name, ...]
+
+
+@frozen_struct
+class PrimaryReturns:
+    """What became of our handovers to the primary (cooldown.py)."""
+
+    served_at: Millis = LONG_AGO  # When we last handed over to it.
+    failures: int = 0  # So often in a row it failed soon afterwards.
+    waits_until: Millis = LONG_AGO  # Until then we do not hand over to it again.
 
 
 @frozen_struct
@@ -216,6 +254,9 @@ class Fitness:
     leftover: str = ""  # A process of an earlier run is left.
     foreign: str = ""  # The scheduler's program runs here, and hadelect did not start it.
     unready: str = ""  # It would be of no use here yet. It may lead all the same, after others.
+    is_unable: bool = False  # `unready` says that it cannot take the address or the state.
+    trouble: str = ""  # Why it has made way as leader. It is not ready until the cooldown ends.
+    has_made_way: bool = False  # It has done so since its start, or since the last `retry`.
     controllee: str = ""  # Restart limit, failed exec, veto of HAD_PRE_START.
     state: str = ""  # It led, but could not get the newest state from another member.
     until: Millis | None = None  # End of the cooldown; None = until the reason is gone.
@@ -310,6 +351,7 @@ class State(Frozen):
     exits: tuple[Millis, ...] = ()  # When the scheduler ended by itself within the window.
     replica: Replica | None = None  # Our own copy of the state; None = nothing is replicated.
     replica_at: Millis = Millis(0)  # When the replication daemon reported `replica`.
+    hears_replication: bool = False  # `replica` is that daemon's own word: it is not silent.
     silent_when_ready: bool = False  # That daemon is silent, and its last word was "ready".
     unflushed: Term = NO_TERM  # This is the highest `unflushed` that a Resign has brought.
     gate: Gate = Gate()
@@ -317,6 +359,8 @@ class State(Frozen):
     relapses: int = 0  # Cooldowns in a row, the present one included.
     ask_at: Millis | None = None  # When the primary asks for its place.
     spares: Name | None = None  # The leader that a new primary does not ask, because of a reload.
+    primary: PrimaryReturns = PrimaryReturns()
+    draining: PendingDrain | None = None  # Meanwhile it reports that it is drained.
     ending: bool = False  # Shutdown: after the leadership, write the record, say Goodbye, quit.
     quit_serial: int = 0  # The clean record: quit once it is on disk. No vote or ack after it.
 

@@ -36,7 +36,9 @@ from hadelect.core.events import (
     ForcePool,
     ForeignControllee,
     Handover,
+    HandshakeFailed,
     HoldPool,
+    MakeWay,
     OrphanStillRunning,
     PeerRefused,
     Persisted,
@@ -57,6 +59,7 @@ from hadelect.core.messages import (
     Alive,
     AliveAck,
     AskHandover,
+    AskState,
     Goodbye,
     Hello,
     HoldsConfig,
@@ -71,6 +74,7 @@ from hadelect.core.messages import (
     Refused,
     Report,
     Resign,
+    StateReply,
     Vote,
     VoteRequest,
     Withdraw,
@@ -233,6 +237,10 @@ def words(message: Message) -> str:
             return f"resigns from term {proof.term}{to}: {because}"
         case AskHandover(term, because):
             return f"asks for a handover of term {term}: {because}"
+        case AskState():
+            return "how do you stand now?"
+        case StateReply(_, standing):
+            return f"stands as {standing.role.value}{', drained' if standing.drained else ''}"
         case OffersConfig(config):
             return f"the pool has list {config.number} of term {config.term}"
         case HoldsConfig((term, number)):
@@ -257,6 +265,8 @@ def happening(event: Event) -> str:
             return f"hears {sender}: {words(message)}"
         case PeerRefused(sender, why):
             return refusal_in_words(sender, why)
+        case HandshakeFailed(peer, why):
+            return f"cannot verify {peer}: {why}"
         case DeathNotice(proof):
             return f"death notice of {proof.leader}, term {proof.term}"
         case SupervisorReady():
@@ -282,6 +292,7 @@ def happening(event: Event) -> str:
             return f"record {serial} was not written: {because}"
         case (
             Handover()
+            | MakeWay()
             | Drain()
             | Retry()
             | ChangePool()
@@ -299,7 +310,7 @@ def happening(event: Event) -> str:
 def asked(command: Command) -> str:
     """An operator's command in words, without its reason."""
     match command:
-        case Handover(_, to):
+        case Handover(_, to) | MakeWay(_, to):
             return f"handover{f' to {to}' if to else ''}"
         case Drain(_, drained):
             return "drain" if drained else "undrain"
@@ -438,6 +449,15 @@ def without_operator(reason: str, operator: str) -> str:
 def not_known(why: str) -> str:
     """The answer to a command that has begun, but whose end was not seen."""
     return f"not known: {why}; see `hadelect status`"
+
+
+def may_belong_elsewhere(peer: str, why: str) -> str:
+    """Why a member that has never been part of a pool does not lead beside this peer."""
+    return (
+        f"{peer} may run the scheduler: {why}. To join that pool, run `hadelect init --force --from"
+        " FILE` here with the file that was made there for this machine, and restart hadelect-had."
+        f" If {peer} is the wrong one, stop hadelect there"
+    )
 
 
 def force_without(lost: Iterable[str]) -> str:

@@ -177,6 +177,10 @@ class Hold:
         return Millis((self.until - self.since) * 1000 if self.until else 0)
 
 
+# For each name under which two machines were seen: the id of the one that counts (twins.py).
+Machines = tuple[tuple[Name, str], ...]
+
+
 @frozen_struct
 class PoolSettings:
     """What the members of a pool agree on: the voters' lists, the lease, and who holds it."""
@@ -186,6 +190,7 @@ class PoolSettings:
     seats: tuple[int, ...]  # One for each of `voters`: kept for life, so that terms stay unique.
     lease_ms: Millis
     hold: Hold | None = None
+    machines: Machines = ()
 
     @property
     def voters(self) -> tuple[Name, ...]:
@@ -255,6 +260,9 @@ class Rules:
     seats: tuple[int, ...] = ()  # One for each of `voters`.
     guests: tuple[Name, ...] = ()  # They are being added: we talk to them, they do not count yet.
     hold: Hold | None = None
+    machines: Machines = ()
+
+    machine: str = ""  # The id of this member's own machine.
 
     @cached_property
     def voters(self) -> tuple[Name, ...]:
@@ -358,6 +366,10 @@ class Rules:
     def is_alone(self) -> bool:
         """Whether this member needs nobody's vote."""
         return self.has_majority((self.me,))
+
+    def counts_machine(self, name: Name, machine: str) -> bool:
+        """Whether this machine may take part under that name."""
+        return not self.machines or dict(self.machines).get(name, machine) == machine
 
     def position(self, name: Name) -> int:
         """The place in the voters' list: the lower, the more senior. Others come last."""

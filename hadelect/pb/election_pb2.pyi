@@ -74,7 +74,7 @@ REFUSAL_INCOMPATIBLE: Refusal
 REFUSAL_OLD_CONFIG: Refusal
 
 class Envelope(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease", "ask_state", "state_reply")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +100,8 @@ class Envelope(_message.Message):
     OFFERS_CONFIG_FIELD_NUMBER: _ClassVar[int]
     HOLDS_CONFIG_FIELD_NUMBER: _ClassVar[int]
     PROPOSES_LEASE_FIELD_NUMBER: _ClassVar[int]
+    ASK_STATE_FIELD_NUMBER: _ClassVar[int]
+    STATE_REPLY_FIELD_NUMBER: _ClassVar[int]
     pool: str
     sender: str
     protocol: int
@@ -125,7 +127,9 @@ class Envelope(_message.Message):
     offers_config: PoolConfig
     holds_config: ConfigId
     proposes_lease: ProposesLease
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ...) -> None: ...
+    ask_state: StateRound
+    state_reply: StateRound
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ..., ask_state: _Optional[_Union[StateRound, _Mapping]] = ..., state_reply: _Optional[_Union[StateRound, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state")
@@ -188,7 +192,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -211,6 +215,11 @@ class Standing(_message.Message):
     LOCK_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
     MARK_IS_STORED_FIELD_NUMBER: _ClassVar[int]
+    IS_UNABLE_FIELD_NUMBER: _ClassVar[int]
+    DECLINES_FIELD_NUMBER: _ClassVar[int]
+    HAS_MADE_WAY_FIELD_NUMBER: _ClassVar[int]
+    TWINS_FIELD_NUMBER: _ClassVar[int]
+    FAULTS_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -233,7 +242,12 @@ class Standing(_message.Message):
     lock: str
     mark: _replication_pb2.StateMark
     mark_is_stored: bool
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ...) -> None: ...
+    is_unable: bool
+    declines: bool
+    has_made_way: bool
+    twins: _containers.RepeatedScalarFieldContainer[str]
+    faults: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PoolConfig(_message.Message):
     __slots__ = ("id", "now", "before")
@@ -254,18 +268,28 @@ class ConfigId(_message.Message):
     def __init__(self, term: _Optional[int] = ..., number: _Optional[int] = ...) -> None: ...
 
 class PoolSettings(_message.Message):
-    __slots__ = ("members", "witnesses", "seats", "lease_ms", "hold")
+    __slots__ = ("members", "witnesses", "seats", "lease_ms", "hold", "machines")
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     WITNESSES_FIELD_NUMBER: _ClassVar[int]
     SEATS_FIELD_NUMBER: _ClassVar[int]
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     HOLD_FIELD_NUMBER: _ClassVar[int]
+    MACHINES_FIELD_NUMBER: _ClassVar[int]
     members: _containers.RepeatedScalarFieldContainer[str]
     witnesses: _containers.RepeatedScalarFieldContainer[str]
     seats: _containers.RepeatedScalarFieldContainer[int]
     lease_ms: int
     hold: _control_pb2.Hold
-    def __init__(self, members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., seats: _Optional[_Iterable[int]] = ..., lease_ms: _Optional[int] = ..., hold: _Optional[_Union[_control_pb2.Hold, _Mapping]] = ...) -> None: ...
+    machines: _containers.RepeatedCompositeFieldContainer[CountedMachine]
+    def __init__(self, members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., seats: _Optional[_Iterable[int]] = ..., lease_ms: _Optional[int] = ..., hold: _Optional[_Union[_control_pb2.Hold, _Mapping]] = ..., machines: _Optional[_Iterable[_Union[CountedMachine, _Mapping]]] = ...) -> None: ...
+
+class CountedMachine(_message.Message):
+    __slots__ = ("member", "machine")
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_FIELD_NUMBER: _ClassVar[int]
+    member: str
+    machine: str
+    def __init__(self, member: _Optional[str] = ..., machine: _Optional[str] = ...) -> None: ...
 
 class Identity(_message.Message):
     __slots__ = ("pool", "members", "witnesses", "arbitration", "controllee")
@@ -282,7 +306,7 @@ class Identity(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., arbitration: _Optional[_Union[Arbitration, str]] = ..., controllee: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("identity", "version", "life", "role", "config", "agrees", "replication", "double")
+    __slots__ = ("identity", "version", "life", "role", "config", "agrees", "replication", "double", "machine")
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LIFE_FIELD_NUMBER: _ClassVar[int]
@@ -291,6 +315,7 @@ class Hello(_message.Message):
     AGREES_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
     DOUBLE_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_FIELD_NUMBER: _ClassVar[int]
     identity: Identity
     version: str
     life: str
@@ -299,7 +324,8 @@ class Hello(_message.Message):
     agrees: bool
     replication: str
     double: bool
-    def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., version: _Optional[str] = ..., life: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., config: _Optional[_Union[PoolConfig, _Mapping]] = ..., agrees: _Optional[bool] = ..., replication: _Optional[str] = ..., double: _Optional[bool] = ...) -> None: ...
+    machine: str
+    def __init__(self, identity: _Optional[_Union[Identity, _Mapping]] = ..., version: _Optional[str] = ..., life: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., config: _Optional[_Union[PoolConfig, _Mapping]] = ..., agrees: _Optional[bool] = ..., replication: _Optional[str] = ..., double: _Optional[bool] = ..., machine: _Optional[str] = ...) -> None: ...
 
 class Report(_message.Message):
     __slots__ = ("standing",)
@@ -430,6 +456,14 @@ class AskHandover(_message.Message):
     term: int
     because: str
     def __init__(self, term: _Optional[int] = ..., because: _Optional[str] = ...) -> None: ...
+
+class StateRound(_message.Message):
+    __slots__ = ("round", "standing")
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    STANDING_FIELD_NUMBER: _ClassVar[int]
+    round: int
+    standing: Standing
+    def __init__(self, round: _Optional[int] = ..., standing: _Optional[_Union[Standing, _Mapping]] = ...) -> None: ...
 
 class ProposesLease(_message.Message):
     __slots__ = ("lease_ms", "because")

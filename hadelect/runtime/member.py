@@ -23,14 +23,14 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event, Handover, Reloaded
+from hadelect.core.events import Event, MakeWay, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.state import Decision, State
 from hadelect.core.text import change, explained, happening, line, stranger, unfenced
-from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Millis, Name, Role, Rules
+from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Name, Role, Rules
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
@@ -144,7 +144,7 @@ class Member:
         self.wire = wire = Wire(rules.me, rules.identity, prepared.config.digest)
         life, copies = secrets.token_hex(8), prepared.config.replication
         at = copies.me.name if copies else ""
-        self._hello = Hello(rules.identity, __version__, life, replication=at)
+        self._hello = Hello(rules.identity, __version__, life, replication=at, machine=own.machine)
         addresses = prepared.membership.addresses
         self.book = AddressBook(addresses, Resolver(around.look), self._addresses_changed)
         timeout = prepared.config.connection_timeout
@@ -159,7 +159,7 @@ class Member:
         self.watchers = Watchers(rules, self.status)
         self._drill = self._new_drill()
         self._restorer = Restorer(
-            self.driver, config, self._readiness.teller(), self._command_timeout
+            self.driver, config, self._readiness.teller(unable=True), self._command_timeout
         )
         deps = CommandDeps(
             self.driver,
@@ -209,8 +209,8 @@ class Member:
         address = self.config.service_address
         if address is None or self.config.witness:
             return None
-        unready = self._readiness.teller()
-        deps = KeeperDeps(self.driver, unready, self._hand_over, self.log.warning)
+        unready = self._readiness.teller(unable=True)
+        deps = KeeperDeps(self.driver, unready, self._make_way, self.log.warning)
         return Keeper(address, deps)
 
     # --- start and stop ------------------------------------------------------------------------
@@ -266,7 +266,7 @@ class Member:
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._task(self._ad.keep())
             config, state = lambda: self.config, lambda: self.driver.state
-            self._task(keep_asking(config, state, self._readiness.teller(), self._hand_over))
+            self._task(keep_asking(config, state, self._readiness.teller(), self._make_way))
         if self._address is not None:
             self._task(self._address.keep())
         lasting = set(self._tasks)
@@ -316,9 +316,9 @@ class Member:
         if busy > max(DISK_SECONDS, self.rules.lease_ms / 1000):
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
 
-    async def _hand_over(self, to: str, because: str) -> bool:
+    async def _make_way(self, to: str, because: str) -> bool:
         answer = await self.driver.ask(
-            lambda number: Handover(number, Name(to), because), "hadelect"
+            lambda number: MakeWay(number, Name(to), because), "hadelect"
         )
         return answer.ok
 
@@ -410,8 +410,7 @@ class Member:
         for peer in self.driver.state.peers:
             # A refusal is in the status already, with its reason.
             if not peer.refused_because and peer.name != LOCK:
-                stands_ms = Millis(self.rules.refused_ms + self.rules.lease_ms)
-                warnings += self.peers.link(peer.name).warnings(stands_ms)
+                warnings += self.peers.link(peer.name).warnings()
         other_files = tuple((link.name, link.file_differs) for link in links)
         facts = replace(self._facts, warnings=tuple(warnings), other_files=other_files)
         reply = status_of(facts, digests, self.driver.state, self.driver.now)

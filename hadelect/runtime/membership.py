@@ -11,7 +11,7 @@ from hadelect.config import values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
@@ -22,6 +22,7 @@ from hadelect.core.vocabulary import (
     Rules,
     with_short_waits,
 )
+from hadelect.runtime.machine_id import machine_id
 from hadelect.runtime.memory import Voters, voters_of
 from hadelect.runtime.store import LAST_SECONDS, Store, StoreError
 from hadelect.supervisor import previous_run
@@ -104,8 +105,10 @@ def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
     the file is heard beside that one; until then only the list from the disk counts.
     """
     if record is not None and record.config is not None:
-        return rules_of(config)
-    return rules_of(config, voters.members, voters.witnesses)
+        rules = rules_of(config)
+    else:
+        rules = rules_of(config, voters.members, voters.witnesses)
+    return replace(rules, machine=machine_id(config.state_dir))
 
 
 def _address(name: str) -> Address:

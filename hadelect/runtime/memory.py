@@ -155,6 +155,7 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
         "seats": now.seats,
         "lease_ms": now.lease_ms,
         "hold": now.hold and as_stored(now.hold),
+        **_machines(now),
         "before": before
         and {
             "members": [places.get(name, name) for name in before.members],
@@ -162,8 +163,15 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
             "seats": before.seats,
             "lease_ms": before.lease_ms,
             "hold": before.hold and as_stored(before.hold),
+            **_machines(before),
         },
     }
+
+
+def _machines(settings: PoolSettings) -> dict[str, Any]:
+    """Most pools have no twins, and do not write this key. Earlier releases ignore it."""
+    places = [[settings.voters.index(name), machine] for name, machine in settings.machines]
+    return {"machines": places} if places else {}
 
 
 def _config(body: dict[str, Any], voters: Voters) -> PoolConfig:
@@ -195,4 +203,8 @@ def _settings(
     hold = None if body["hold"] is None else _hold(body["hold"])
     if hold is not None and hold.holder not in members:
         raise ValueError(f"the pool is held by {hold.holder}, which is no member")
-    return PoolSettings(members, witnesses, tuple(map(int, seats)), Millis(lease_ms), hold)
+    voters = dict(enumerate(members + witnesses))
+    machines = tuple([(voters[place], str(one)) for place, one in body.get("machines", ())])
+    return PoolSettings(
+        members, witnesses, tuple(map(int, seats)), Millis(lease_ms), hold, machines
+    )

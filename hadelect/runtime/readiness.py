@@ -17,6 +17,7 @@ from pathlib import Path
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config, ErrandSpec
 from hadelect.core.events import Event, ReadinessChanged
+from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.runtime import collectors
 from hadelect.runtime.threads import in_a_daemon_thread
@@ -31,25 +32,26 @@ HandOver = Callable[[str, str], Awaitable[bool]]  # To whom, and why. Whether it
 
 
 class Readiness:
-    """Several parts may find this member not ready. The core hears the first reason."""
+    """Several parts may find this member not ready. The core hears the gravest reason."""
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
         self._hear = hear
-        self._reasons: list[str] = []
+        self._reasons: list[ReadinessChanged] = []
 
-    def teller(self) -> Tell:
-        """For one more part."""
-        self._reasons.append("")
+    def teller(self, *, unable: bool = False) -> Tell:
+        """For one more part. `unable`: its reasons refuse a planned move to this member."""
+        self._reasons.append(ReadinessChanged("", unable))
         return partial(self._tell, len(self._reasons) - 1)
 
     def _tell(self, part: int, because: str) -> None:
-        before = self._first()
-        self._reasons[part] = because
-        if self._first() != before:
-            self._hear(ReadinessChanged(self._first()))
+        before = self._gravest()
+        self._reasons[part] = replace(self._reasons[part], because=because)
+        if self._gravest() != before:
+            self._hear(self._gravest())
 
-    def _first(self) -> str:
-        return next(filter(None, self._reasons), "")
+    def _gravest(self) -> ReadinessChanged:
+        found = (reason for reason in self._reasons if reason.because)
+        return max(found, key=lambda reason: reason.is_unable, default=ReadinessChanged(""))
 
 
 async def keep_asking(

@@ -207,7 +207,7 @@ def test_a_member_without_memory_in_mode_none() -> None:
 def test_a_drained_member_that_ends() -> None:
     """What an operator did is named; so is the end."""
     member = follower()
-    member.feed(Drain(1, drained=True, because="disk swap"))
+    member.feed(Drain(1, drained=True, because="disk swap", force=True))
     drained = "drained until `hadelect undrain`: disk swap"
     assert f"! {drained}" in lines(member)
     assert f"it may lead once this is over: {drained}" in lines(member)

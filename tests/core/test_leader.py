@@ -39,6 +39,7 @@ from hadelect.core.messages import (
     ProbeReply,
     Report,
     Resign,
+    StateReply,
     VoteRequest,
 )
 from hadelect.core.queries import leads, reaches
@@ -410,8 +411,8 @@ def test_a_relapse_doubles_the_cooldown() -> None:
         member.feed(dead(term))
         assert member.state.fitness.until is not None
         cooldowns.append(member.state.fitness.until - member.now)
-        member.wait(cooldowns[-1] + 1)
-        member.wait(3000 if member.role() is Role.PASSIVE else 0)
+        while member.role() is Role.PASSIVE:  # Its peer has fallen silent, so it leads again.
+            member.wait(100)
         member.feed(Persisted(member.state.record.serial))
         assert member.role() is Role.LEADER
     assert cooldowns == [360_000, 720_000, 1_440_000]
@@ -809,9 +810,9 @@ def test_a_candidate_that_is_drained_withdraws() -> None:
     member.wait(4000)
     member.hear(C, Report(standing()))
     assert member.role() is Role.ELECTION
-    told = member.feed(Drain(9, drained=True, because="disk"))
-    assert of(told, Answer)[0].ok
+    member.feed(Drain(9, drained=True, because="disk"))
     assert member.role() is Role.PASSIVE
+    assert of(member.hear(C, StateReply(member.now, standing())), Answer)[0].ok
 
 
 def test_a_candidate_whose_supervisor_falls_silent_withdraws() -> None:

@@ -33,7 +33,8 @@ from hadelect.core.queries import copy_of as copy_of_peer
 from hadelect.core.replica_gate import (
     UNKNOWN_YET,
     age,
-    handover_refusal,
+    copy_refusal,
+    flush_refusal,
     lacks_daemon,
     leader_update,
     newest_heard,
@@ -1058,7 +1059,7 @@ def test_the_daemon_hears_that_no_controllee_runs_while_the_last_copy_is_made() 
 def test_without_replication_no_copy_holds_up_a_move() -> None:
     state = leader_of(rules_of(), B).state
     assert not too_old(rules_of(), state, copy_of(5, lag_ms=Millis(10**9)))
-    assert handover_refusal(rules_of(), state, B) == ""
+    assert flush_refusal(rules_of(), state, B) == copy_refusal(rules_of(), state, B) == ""
 
 
 def test_a_member_without_a_copy_has_no_age() -> None:

@@ -95,8 +95,8 @@ RELOADS = (
     Mutant(
         "leads beside a scheduler that it did not start",
         "core/queries.py",
-        " or fitness.foreign or fitness.program:",
-        " or fitness.program:",
+        " or fitness.foreign or fitness.program\n",
+        " or fitness.program\n",
         "two schedulers run on that machine",
         story("story_foreign_controllee"),
     ),

@@ -18,6 +18,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.pool_config import force_refusal
 from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon
+from hadelect.core.resign import handover_warning
 from hadelect.core.state import PeerView, State
 from hadelect.core.text import (
     LONGEST_REASON,
@@ -364,20 +365,26 @@ class Commands:
     # --- carried out here ----------------------------------------------------------------------
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
+        warning = handover_warning(self._rules, self._driver.state, Name(request.to) or None)
+        reply = await self._move(request)
+        reply.warning = warning if reply.ok else ""
+        return reply
+
+    async def _move(self, request: HandoverRequest) -> CommandReply:
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
         because = _because(request.reason, request.operator, "handover")
-        wait = self._wait(request)
+        wait, to = self._wait(request), Name(request.to) if request.to else None
 
         def event(number: int) -> Handover:
-            to = Name(request.to) if request.to else None
-            return Handover(number, to, because, request.force, request.dry_run)
+            options = (request.force, request.dry_run, request.even_if_not_ready)
+            return Handover(number, to, because, *options)
 
         before = self._driver.state.term
         try:
             async with asyncio.timeout(wait):
                 if not request.force:
-                    await self._daemons(Name(request.to) if request.to else None, wait)
+                    await self._daemons(to, wait)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
                 if not answer.ok or request.dry_run:
                     return self._answered(answer)

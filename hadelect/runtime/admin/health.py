@@ -156,7 +156,8 @@ def _controllee_text(leader: MemberStatus) -> str:
 
 def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
     """All that is wrong with this pool, the worst first."""
-    faults = []
+    seen = (text for row in view.members if row.reachable for text in row.faults)
+    faults = list(dict.fromkeys(seen))  # Several members see the same twin.
     if leader is not None and leader.controllee.state != RUNNING:
         faults.append(_controllee_text(leader) + _how_it_starts(view, leader))
     if view.HasField("paused"):

@@ -253,6 +253,7 @@ def _put_standing(rules: Rules, row: MemberStatus, standing: PeerState) -> None:
     row.fit = standing.fit
     row.unfit_because = standing.unfit_because
     row.unready_because = standing.unready_because
+    row.faults.extend(standing.faults)
     row.mute = standing.vote_embargoed
     row.leader = standing.leader or ""
     row.hears.extend(standing.hears)
@@ -456,6 +457,7 @@ def _member_dict(row: MemberStatus) -> dict[str, Any]:
         "drained": row.drained,
         "drained_because": row.drained_because,
         "unready_because": row.unready_because,
+        "faults": list(row.faults),
         "mute": row.mute,
         "term": row.term,
         "leader": row.leader or None,

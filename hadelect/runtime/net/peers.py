@@ -20,7 +20,8 @@ Hellos, serve the stream, notice silence, begin again. Each piece of state has o
    have forgotten the first one, and after a cut link TCP waits for a long time. A stream that
    is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
 6. Two processes that use one name at the same time run on two machines. The one that is heard
-   stays connected; the other one is refused, and is told so.
+   stays connected; the other one is refused, and is told so. Once the pool has agreed which of the
+   two machines counts, the other one is always refused (core/twins.py).
 7. No peer can fill the log. A connection that soon ends is retried later and later, and log
    lines about peers are rate-limited.
 """
@@ -36,20 +37,26 @@ import grpc
 import grpc.aio
 from tenacity import RetryCallState
 
-from hadelect.core.events import Received
+from hadelect.core.events import HandshakeFailed, Received
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
-from hadelect.core.state import LONG_AGO
 from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
 from hadelect.pb.control_pb2 import TaggedWarning
 from hadelect.runtime import foreign
-from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net import transport
+from hadelect.runtime.net.knock import Found, knock
 from hadelect.runtime.net.redial import backoff, failure_of, redial
-from hadelect.runtime.net.session import Handshake, HandshakeRefused, LocalMember, Session
+from hadelect.runtime.net.session import (
+    Handshake,
+    HandshakeRefused,
+    LocalMember,
+    Session,
+    TwinRefused,
+)
 from hadelect.runtime.net.tls import admits
 from hadelect.runtime.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
 from hadelect.runtime.net.wire import Opened, ProtocolError
 from hadelect.runtime.telemetry.log import RateLimited, and_more
+from hadelect.runtime.threads import in_a_daemon_thread
 
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # How long a caller may take to send its Hello.
@@ -62,6 +69,15 @@ LAST_WORDS = 0.25  # Seconds to wait for the end of an earlier process with this
 UNANSWERED = 0.75  # Heartbeats without an answer to our Alive: the stream is silent.
 MISSED = 3.5  # The same for the leader's Alives. More, so that the leader notices first.
 SECOND_LOOK = 0.1  # Heartbeats until the second check.
+KNOCK_SECONDS = 1.0
+OTHER_TLS = {
+    Found.WITHOUT_TLS: "a hadelect answers there without TLS",
+    Found.OTHER_AUTHORITY: "TLS handshake failed: a hadelect of another authority answers",
+    Found.OUR_AUTHORITY: (
+        "TLS handshake failed: the hadelect there has a certificate for another name, or does"
+        " not accept ours"
+    ),
+}
 
 
 class Trouble(Enum):
@@ -98,6 +114,7 @@ class Link:
         self._hurry = asyncio.Event()  # Ends the pause before the next attempt.
         # The process at the other end.
         self.life = ""
+        self.machine = ""
         self.address = ""  # Without the port.
         self.config_digest = ""  # "" until it is heard.
         self.file_differs = ""  # From the agreed lists and lease, in its own words.
@@ -111,8 +128,6 @@ class Link:
         # For log and status.
         self.trouble: Trouble | None = None  # The kind of problem that was logged last.
         self._because = ""  # Why the last stream ended, or the last attempt failed.
-        self._double = ""  # Why another process with this name was refused.
-        self._double_at = LONG_AGO  # When it was last refused.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
         )
@@ -240,13 +255,39 @@ class Link:
                 endpoint.ip, endpoint.port, QUICK_SECONDS
             ):
                 raise Unreachable(foreign.CONDOR_HAD_RUNS, Trouble.CONDOR_HAD) from None
-            raise Unreachable(str(ended), Trouble.TLS if ended.by_tls else Trouble.DOWN) from None
+            if ended.by_tls:
+                because = await self._who_refuses(endpoint) or str(ended)
+                raise Unreachable(because, Trouble.TLS) from None
+            raise Unreachable(str(ended)) from None
         except ProtocolError as error:
             self._local.metrics.message("unknown", "in", "refused")
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None
         if opened.sender != self.name:
             raise Unreachable(f"{opened.sender} answers at {where}; correct HAD_LIST or DNS")
         return opened
+
+    async def _who_refuses(self, endpoint: Endpoint) -> str:
+        """After a failed handshake, tell the core if a hadelect runs there. Return that in words.
+
+        Only a member that has never been part of the pool needs to know.
+        """
+        local = self._local
+        if local.hello().config is not None:
+            return ""
+        authority = local.tls.authority if local.tls else None
+        try:
+            found = await in_a_daemon_thread(
+                "knock", partial(knock, endpoint, authority, KNOCK_SECONDS)
+            )
+        except OSError:
+            return ""
+        if found is Found.NOBODY or (found is Found.WITHOUT_TLS and local.tls is None):
+            return ""
+        because = (
+            OTHER_TLS[found] if local.tls else "a hadelect answers there with TLS, we have none"
+        )
+        local.listener.hear(HandshakeFailed(self.name, because))
+        return because
 
     def check_certificate(self, context: Any) -> None:
         """With TLS, refuse a caller with another host's certificate. Raises HandshakeRefused."""
@@ -258,22 +299,32 @@ class Link:
             raise HandshakeRefused(self.name, f"its certificate is for {shown}")
 
     async def is_double(self, hello: Hello) -> bool:
-        """Whether a second process calls under this peer's name, while the first one is heard."""
+        """Whether a second process calls under this peer's name, while the first one is heard.
+
+        If both members dial at once, the stream that we dialled may begin while we wait here. Then
+        it leads to the very process that calls.
+        """
         if hello.life == self.life:
             return False
         try:
             async with asyncio.timeout(LAST_WORDS):
                 await self.wanted.wait()
         except TimeoutError:
-            return True
+            return hello.life != self.life
         return False
 
-    def refuse_double(self, address: str) -> NoReturn:
-        """Raises HandshakeRefused."""
+    def refuse_double(self, hello: Hello, address: str) -> NoReturn:
+        """Raises TwinRefused."""
         where = f"at {self.address} (heard) and at {address} (refused)"
         why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
-        self._double, self._double_at = why, boottime_ms()
-        raise HandshakeRefused(self.name, why)
+        raise TwinRefused(self.name, why, hello)
+
+    def drop_if_uncounted(self) -> None:
+        """End the stream if the pool counts another machine under this name."""
+        if self.session is not None and not self._local.rules.counts_machine(
+            self.name, self.machine
+        ):
+            self.session.end("the pool counts another machine under this name")
 
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
@@ -316,7 +367,7 @@ class Link:
         message = opened.message
         now = self._heard_at = asyncio.get_running_loop().time()
         if isinstance(message, Hello):
-            self.life = message.life
+            self.life, self.machine = message.life, message.machine
         self._beats = isinstance(message, Alive | AliveAck)
         if self._beats:
             self._pace = now - self._beat_at if self._beat_at else 0.0
@@ -372,20 +423,14 @@ class Link:
             if self._local.rules.is_voter:
                 self._note((f"{self.name} is not connected: {because}", kind is Trouble.CONDOR_HAD))
 
-    def warnings(self, stands_ms: Millis) -> Iterator[str | TaggedWarning]:
-        """Warnings for the status; any thread may call this.
-
-        `stands_ms`: how long a warning about a second process stays. That process tries again
-        sooner.
-        """
+    def warnings(self) -> Iterator[TaggedWarning]:
+        """Warnings for the status; any thread may call this."""
         if self.session is None and self._because:
             text, kind = (
                 f"{self.name} is not connected: {self._because}",
                 TaggedWarning.KIND_UNREACHABLE,
             )
             yield TaggedWarning(kind=kind, text=text, member=self.name, because=self._because)
-        if boottime_ms() - self._double_at < stands_ms:
-            yield self._double
 
 
 class Peers:
@@ -416,6 +461,7 @@ class Peers:
         wanted = dict.fromkeys((*rules.others, *former))
         for name in wanted:
             link = self._links.setdefault(name, Link(name, self._local, self._handshake))
+            link.drop_if_uncounted()
             if self._runs and name not in self._dialling:
                 keeping = link.keep(self._tasks)
                 self._dialling[name] = self._tasks.create_task(keeping, name=f"dial {name}")
@@ -491,7 +537,7 @@ class Peers:
             await self._handshake.send_hello(context, double=is_double)
         if link is not None:
             link.check_certificate(context)
-            if is_double:
-                link.refuse_double(address)
+            if is_double and isinstance(hello, Hello):
+                link.refuse_double(hello, address)
         self._handshake.judge(opened, address)
         return opened

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from hadelect.core import twins
 from hadelect.core.events import Event, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, Hello, Message, Report
@@ -73,6 +74,10 @@ class HandshakeRefused(Exception):
         self.hello = hello
 
 
+class TwinRefused(HandshakeRefused):
+    """A second machine calls under the name of a peer. That says nothing about the peer itself."""
+
+
 class Handshake:
     """Checks the Hello that begins every stream, and reports refusals."""
 
@@ -97,6 +102,11 @@ class Handshake:
             raise ProtocolError("the first message is not a Hello")
         because = self._objection(opened, hello, address)
         if because:
+            raise HandshakeRefused(opened.sender, because, hello)
+        rules = self._local.rules
+        if because := twins.objection(rules, opened.sender, hello):
+            raise TwinRefused(opened.sender, because, hello)
+        if because := twins.objection(rules, rules.me, self._local.hello()):
             raise HandshakeRefused(opened.sender, because, hello)
         return hello
 
@@ -141,7 +151,9 @@ class Handshake:
         self._local.metrics.message("Hello", "in", "refused")
         if error.sender in self._local.rules.others:
             # Tell the core each time: mode none must know that a peer is reachable but refused.
-            self._local.listener.hear(PeerRefused(error.sender, error.because, error.hello))
+            is_twin = isinstance(error, TwinRefused)
+            refused = PeerRefused(error.sender, error.because, error.hello, is_twin=is_twin)
+            self._local.listener.hear(refused)
             return
         if error.hello and error.hello.config:  # It may know that we belong to its pool.
             self._local.listener.hear(PeerRefused(error.sender, "", error.hello))

@@ -169,6 +169,7 @@ MAX_WORDS = 2000  # Characters of a reason.
 MAX_NUMBER = int(MAX_TERM)  # Of a term, or of milliseconds.
 
 HEX_256 = re.compile(r"[0-9a-f]{64}")
+MACHINE = re.compile(r"[0-9a-f]{0,16}")
 
 
 class ProtocolError(Exception):
@@ -358,6 +359,9 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
             envelope.withdraw.CopyFrom(pb.Withdraw(term=term))
         case core.Resign():
             envelope.resign.CopyFrom(put_resign(message))
+        case core.AskState(asked_at, standing) | core.StateReply(asked_at, standing):
+            into = envelope.ask_state if type(message) is core.AskState else envelope.state_reply
+            into.CopyFrom(pb.StateRound(round=asked_at, standing=put_standing(standing)))
         case core.OffersConfig(config):
             envelope.offers_config.CopyFrom(put_pool_config(config))
         case core.HoldsConfig(held):
@@ -404,6 +408,7 @@ def put_hello(message: core.Hello) -> pb.Hello:
         agrees=message.agrees,
         replication=message.replication,
         double=message.double,
+        machine=message.machine,
     )
 
 
@@ -426,6 +431,7 @@ def put_pool_settings(settings: PoolSettings) -> pb.PoolSettings:
         seats=settings.seats,
         lease_ms=settings.lease_ms,
         hold=put_hold(settings.hold) if settings.hold else None,
+        machines=[pb.CountedMachine(member=name, machine=one) for name, one in settings.machines],
     )
 
 
@@ -524,6 +530,11 @@ def put_standing(standing: core.PeerState) -> pb.Standing:
         lock=standing.lock,
         mark=put_mark(standing.mark),
         mark_is_stored=standing.mark_is_stored,
+        is_unable=standing.is_unable,
+        declines=standing.declines,
+        has_made_way=standing.has_made_way,
+        twins=standing.twins,
+        faults=fit_warnings(standing.faults),
     )
 
 
@@ -604,6 +615,12 @@ def take_short(envelope: pb.Envelope) -> core.Message:
             proposed = envelope.proposes_lease
             because = words(proposed.because, "because")
             return core.ProposesLease(lease(proposed.lease_ms), because)
+        case "ask_state":
+            question = envelope.ask_state
+            return core.AskState(millis(question.round, "round"), take_standing(question))
+        case "state_reply":
+            answer = envelope.state_reply
+            return core.StateReply(millis(answer.round, "round"), take_standing(answer))
         case "goodbye":
             return core.Goodbye(words(envelope.goodbye.because, "because"))
         case "probe":
@@ -641,7 +658,15 @@ def take_hello(message: pb.Hello) -> core.Hello:
         message.agrees,
         take_daemon(message.replication),
         message.double,
+        take_machine(message.machine),
     )
+
+
+def take_machine(machine: str) -> str:
+    """Check it, because it may be written into the record, which has little room."""
+    if not MACHINE.fullmatch(machine):
+        raise ProtocolError("machine: at most 16 hexadecimal digits are allowed")
+    return machine
 
 
 def take_daemon(address: str) -> str:
@@ -671,7 +696,11 @@ def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
     held = take_hold(message.hold) if message.HasField("hold") else None
     if held and held.holder not in members:
         raise ProtocolError(f"config: held by {held.holder}, which is no member")
-    return PoolSettings(members, witnesses, seats, lease(message.lease_ms), held)
+    machines = {Name(one.member): take_machine(one.machine) for one in message.machines}
+    if not machines.keys() <= set(voters):
+        raise ProtocolError("config: a counted machine belongs to no member")
+    lease_ms = lease(message.lease_ms)
+    return PoolSettings(members, witnesses, seats, lease_ms, held, tuple(machines.items()))
 
 
 def take_hold(message: Held) -> Hold:
@@ -759,7 +788,9 @@ def take_resign(message: pb.Resign) -> core.Resign:
 
 # --- From protobuf: parts of messages ---
 
-Standing = pb.Report | pb.Alive | pb.AliveAck | pb.PreVote | pb.PreVoteReply | pb.Refused
+Standing = (
+    pb.Report | pb.Alive | pb.AliveAck | pb.PreVote | pb.PreVoteReply | pb.Refused | pb.StateRound
+)
 
 
 def take_standing(within: Standing) -> core.PeerState:
@@ -799,6 +830,11 @@ def standing_in(data: bytes) -> core.PeerState:
         lock=text(standing.lock, "lock", least=0),
         mark=mark_within(standing),
         mark_is_stored=standing.mark_is_stored,
+        is_unable=standing.is_unable,
+        declines=standing.declines,
+        has_made_way=standing.has_made_way,
+        twins=tuple(named(name, "twins") for name in standing.twins[: 2 * TERM_STRIDE]),
+        faults=fit_warnings(standing.faults),
     )
 
 

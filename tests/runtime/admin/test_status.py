@@ -87,6 +87,7 @@ def test_the_json_of_the_interface() -> None:
         "drained": False,
         "drained_because": "",
         "unready_because": "",
+        "faults": [],
         "mute": False,
         "term": 64,
         "leader": A,

@@ -1,5 +1,6 @@
 """When a stream is silent: by what should have come on it."""
 
+import asyncio
 from types import SimpleNamespace
 from typing import cast
 
@@ -10,7 +11,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, Hello, Message, Withdraw
 from hadelect.core.vocabulary import CALL_MS, Arbitration, Identity, Millis, Name, Term
 from hadelect.runtime.net.peers import Link
-from hadelect.runtime.net.session import Handshake, HandshakeRefused, Session
+from hadelect.runtime.net.session import Handshake, Session, TwinRefused
 from hadelect.runtime.net.wire import PROTOCOL, Opened
 from tests.core.member import standing
 from tests.runtime.net.local_member import first_member
@@ -74,21 +75,25 @@ def test_standbys_may_have_nothing_to_say(monkeypatch: pytest.MonkeyPatch) -> No
     assert not stream.is_silent(REPORT, after=50)
 
 
-async def test_a_double_is_in_the_status_while_it_tries(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With both addresses: which of the two machines is wrong, only their administrator knows."""
-    now = Millis(1000)
-    monkeypatch.setattr("hadelect.runtime.net.peers.boottime_ms", lambda: now)
+async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only their administrator knows which of the two machines is wrong."""
     monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.0)
-    link = new_link()
+    link, hello = new_link(), Hello(IDENTITY, "0.1.0", "theirs")
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
-    assert await link.is_double(Hello(IDENTITY, "0.1.0", "theirs"))
-    with pytest.raises(HandshakeRefused) as refused:
-        link.refuse_double("10.0.0.9")
-    assert "at 10.0.0.2 (heard) and at 10.0.0.9 (refused)" in refused.value.because
-    assert list(link.warnings(Millis(18_000))) == [refused.value.because]
-    now = Millis(19_000)
-    assert not list(link.warnings(Millis(18_000)))
+    assert await link.is_double(hello)
+    with pytest.raises(TwinRefused, match=r"at 10.0.0.2 \(heard\) and at 10.0.0.9 \(refused\)"):
+        link.refuse_double(hello, "10.0.0.9")
+
+
+async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both members dial at once: its call waits while the stream that we dialled begins."""
+    monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.01)
+    link, hello = new_link(), Hello(IDENTITY, "0.1.0", "new life")
+    link.life = "old life"
+    link.wanted.clear()
+    asyncio.get_running_loop().call_soon(setattr, link, "life", hello.life)
+    assert not await link.is_double(hello)
 
 
 def test_a_peer_is_dialled_before_it_would_lead_alone() -> None:

@@ -1,0 +1,70 @@
+"""Cooldowns keep the scheduler from moving in circles.
+
+Some trouble shows only while a member leads: its scheduler crashes, it cannot get the state, or it
+cannot hold the service address. Once it has handed over, that member looks well again.
+
+1. So a leader that leaves because of its trouble stays away for a cooldown. Relapses double it.
+2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
+3. A leader whose scheduler runs makes way only for a member that is ready. If both have made way
+   before, the trouble is probably the same on both, and the scheduler stays where it is.
+4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes over
+   counts these crashes, and lets the primary wait.
+"""
+
+from hadelect.core.events import MakeWay
+from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind
+from hadelect.core.queries import is_candidate_peer
+from hadelect.core.state import Draft, PrimaryReturns, State
+from hadelect.core.vocabulary import PLANNED, Cause, Millis, Name, Rules
+
+RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
+
+
+def length_ms(rules: Rules, relapses: int) -> int:
+    return rules.unfit_cooldown_ms << min(relapses, RELAPSES_COUNTED)
+
+
+def begin(rules: Rules, state: Draft) -> None:
+    """Begin the cooldown of a leader that is about to resign."""
+    relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
+    state.fitness = replace(state.fitness, until=Millis(state.now + length_ms(rules, relapses)))
+    state.relapses = relapses + 1
+
+
+def end(state: Draft) -> None:
+    state.fitness = replace(state.fitness, controllee="", state="", trouble="", until=None)
+
+
+def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
+    """Return why a move would not help against this leader's trouble, or "" if it might."""
+    view = state.peer(asked.to) if asked.to in rules.peers else None
+    if view is None or view.standing is None or not is_candidate_peer(rules, view, state.now):
+        return f"{asked.to} could not lead"
+    if view.standing.unready_because:
+        return f"{asked.to} is not ready either"
+    if view.standing.has_made_way and state.fitness.has_made_way:
+        return f"{asked.to} had trouble as leader, too"
+    return ""
+
+
+# --- A primary that crashes whenever it leads ---
+
+
+def on_primary_served(state: Draft) -> None:
+    """Note that this leader hands over to the primary now."""
+    state.primary = replace(state.primary, served_at=state.now)
+
+
+def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:
+    """End our own cooldown, and count a primary that has failed soon after it got its place."""
+    end(state)
+    if old is None or old != rules.primary:
+        return
+    is_soon = state.now - state.primary.served_at < rules.restart_window_ms
+    failures = state.primary.failures + 1 if is_soon and cause not in PLANNED else 0
+    state.primary = PrimaryReturns(failures=failures)
+    if failures >= rules.restart_limit:
+        wait_ms = length_ms(rules, failures - rules.restart_limit)
+        state.primary = replace(state.primary, waits_until=Millis(state.now + wait_ms))
+        state.warn(Kind.PRIMARY_WAITS, primary=old, failures=failures, wait_ms=wait_ms)

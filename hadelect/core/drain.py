@@ -1,0 +1,146 @@
+"""`hadelect drain` keeps a member from leading, but two drains never leave the pool without one.
+
+1. A leader decides at once, by what the others have reported. It hands over first.
+2. A standby first reports that it is drained, and asks the other head nodes for their state. It
+   decides when all that it reaches have answered, or after one lease.
+3. So if two members are drained at the same moment, at least one of them learns of the other before
+   it decides. That one refuses if no third member could lead.
+"""
+
+from hadelect.core import resign
+from hadelect.core.effects import Send
+from hadelect.core.events import Drain
+from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind, logged
+from hadelect.core.messages import AskState, StateReply
+from hadelect.core.queries import (
+    is_candidate_peer,
+    leader_lives,
+    leads,
+    reached,
+    reaches,
+    standing_of,
+)
+from hadelect.core.replica_gate import successor
+from hadelect.core.roles import to_passive
+from hadelect.core.state import Draft, PeerView, PendingDrain, ResignState, State
+from hadelect.core.text import LONGEST_STORED_REASON, end_of, held, shortened
+from hadelect.core.vocabulary import Cause, Millis, Name, Role, Rules
+
+FORCE = "--force leaves the pool without a leader"
+
+
+def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
+    if state.draining is not None:
+        busy = f"another drain of {rules.me} is under way: type this again"
+        state.answer(asked.id, busy, ok=False)
+    elif not asked.drained or asked.force or state.record.drained or rules.never_leads:
+        carry_out(rules, state, asked)
+    elif state.leading is None:
+        ask_others(rules, state, asked)
+    elif refusal := refusal_of_leader(rules, state):
+        state.answer(asked.id, refusal, ok=False)
+    else:
+        carry_out(rules, state, asked)
+
+
+def carry_out(rules: Rules, state: Draft, asked: Drain) -> None:
+    """Write the setting to disk. A leader answers when it has handed over."""
+    why = shortened(asked.because, LONGEST_STORED_REASON) if asked.drained else ""
+    state.persist(replace(state.record, drained=asked.drained, drained_because=why))
+    state.report_due = state.now
+    state.log(Kind.DRAINED if asked.drained else Kind.UNDRAINED, because=asked.because)
+    if asked.drained and state.leading is not None and state.leaving is None:
+        because = f"drained: {asked.because}"
+        leaving = ResignState(successor(rules, state), Cause.HANDOVER, because, asked.id)
+        resign.begin_resign(rules, state, leaving)
+        return
+    state.answer(asked.id, f"{rules.me} is {'drained' if asked.drained else 'undrained'}", ok=True)
+    if asked.drained:
+        stop_standing(rules, state)
+
+
+def stop_standing(rules: Rules, state: Draft) -> None:
+    if state.role is Role.ELECTION:
+        event = logged(Kind.MAY_NOT_STAND, obstacle="drained")
+        to_passive(rules, state, Cause.LOST_ELECTION, event)
+
+
+def refusal_of_leader(rules: Rules, state: State) -> str:
+    """Return why a leader cannot be drained, or "" if it can."""
+    if to := successor(rules, state):
+        unable = resign.unable_successor(state, to)
+        return resign.move_refusal(rules, state, to) or (
+            unable and f"{unable}; --force moves anyway"
+        )
+    if rules.hold:
+        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+    return (
+        "it leads, and no other member is reachable, fit and not drained: `hadelect status`"
+        f" says why; {FORCE}"
+    )
+
+
+# --- A standby asks the other head nodes ---
+
+
+def ask_others(rules: Rules, state: Draft, asked: Drain) -> None:
+    """From here on this member reports that it is drained, and does not stand."""
+    heads = tuple([peer.name for peer in heads_in_reach(rules, state)])
+    state.draining = PendingDrain(asked, state.now, heads)
+    stop_standing(rules, state)
+    state.send(heads, AskState(state.now, standing_of(rules, state, state.now)))
+
+
+def on_ask_state(rules: Rules, state: Draft, sender: Name, asked: AskState) -> None:
+    state.do(Send(sender, StateReply(asked.round, standing_of(rules, state, state.now))))
+
+
+def on_state_reply(state: Draft, sender: Name, reply: StateReply) -> None:
+    pending = state.draining
+    if pending is not None and reply.round == pending.since:
+        others = tuple([name for name in pending.waits_for if name != sender])
+        state.draining = replace(pending, waits_for=others)
+
+
+def due(rules: Rules, pending: PendingDrain) -> Millis:
+    """Return when to decide without all answers. A member of an earlier release gives none."""
+    return Millis(pending.since + rules.lease_ms)
+
+
+def go_on(rules: Rules, state: Draft, pending: PendingDrain) -> None:
+    """Decide if the answers are there; this is called after every event."""
+    if pending.waits_for and state.now < due(rules, pending) and not state.ending:
+        return
+    state.draining, state.report_due = None, state.now
+    if refusal := refusal_of_standby(rules, state):
+        state.answer(pending.order.id, refusal, ok=False)
+    else:
+        carry_out(rules, state, pending.order)
+
+
+def refusal_of_standby(rules: Rules, state: State) -> str:
+    """Return why this drain would take the last member that could lead, or "" if it would not."""
+    if rules.hold and rules.holds:
+        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+    is_led_afar = state.leader not in reached(rules, state, state.now)
+    if is_led_afar and leader_lives(state, state.now):
+        return ""
+    heads = heads_in_reach(rules, state)
+    drained = [peer.name for peer in heads if peer.standing and peer.standing.drained]
+    if not drained or any(could_lead(rules, state, peer) for peer in heads):
+        return ""
+    return (
+        f"{' and '.join(drained)} is drained or being drained, and no other member could lead:"
+        f" `hadelect status` shows how things stand; {FORCE}"
+    )
+
+
+def heads_in_reach(rules: Rules, state: State) -> list[PeerView]:
+    members = rules.identity.members
+    return [p for p in state.peers if p.name in members and reaches(rules, p, state.now)]
+
+
+def could_lead(rules: Rules, state: State, peer: PeerView) -> bool:
+    goes_on = leads(rules, peer, state.now) and not (peer.standing and peer.standing.drained)
+    return goes_on or is_candidate_peer(rules, peer, state.now)

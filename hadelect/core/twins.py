@@ -1,0 +1,128 @@
+"""Two machines under one name have one vote.
+
+Login nodes often share a name and boot one image. Each member talks to only one such twin at a
+time. But after a split, one side may hear the first twin and the other side the second, and both
+sides would have a majority. So in mode majority:
+
+1. A Hello names the sender's machine. A member that sees two machines answer under one name says so
+   in its reports.
+2. The leader then writes the machine that it hears into the agreed configuration. From then on all
+   members refuse every other machine under that name.
+3. If nobody hears the counted machine while another one calls, the leader counts that one instead.
+   While this change is under way, neither machine counts (`counted_machines`). So a majority of the
+   other voters has given up the first machine before any member accepts the second.
+4. A pool of two voters needs none of this: the other voter is in every majority.
+"""
+
+from hadelect.core.events import PeerRefused
+from hadelect.core.frozen import replace
+from hadelect.core.log_events import Kind
+from hadelect.core.messages import Hello
+from hadelect.core.queries import is_calling, reached, reaches
+from hadelect.core.state import ConfigChange, Draft, PeerView, State, Twin
+from hadelect.core.vocabulary import Arbitration, Machines, Name, PoolConfig, Rules
+
+NEITHER = "-"  # No machine has this id.
+FEWEST_VOTERS = 3
+
+
+def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
+    """Return the machine that counts, for each name that has one.
+
+    The member that holds the pool is left out: nobody could lead in its place.
+    """
+    if config is None or rules.identity.arbitration is not Arbitration.MAJORITY:
+        return ()
+    counted = dict(config.before.machines if config.before else ())
+    for name, machine in config.now.machines:
+        counted[name] = machine if counted.get(name, machine) == machine else NEITHER
+    holder = config.hold.holder if config.hold else None
+    return tuple([(name, machine) for name, machine in counted.items() if name != holder])
+
+
+def kept(machines: Machines, voters: tuple[Name, ...]) -> Machines:
+    """Return the entries that a pool with these voters still needs."""
+    if len(voters) < FEWEST_VOTERS:
+        return ()
+    return tuple([(name, machine) for name, machine in machines if name in voters])
+
+
+def objection(rules: Rules, name: Name, hello: Hello) -> str:
+    """Return why the machine that sends this Hello under `name` is refused, or "" if it is not."""
+    if rules.counts_machine(name, hello.machine):
+        return ""
+    return (
+        f"two machines have answered under the name {name}, and the pool counts the vote of the"
+        " other one; stop hadelect on the wrong one. If the other one stays off, this one counts"
+        " as soon as a leader and a majority without that name are up"
+    )
+
+
+def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
+    """Note that a second machine has called under a peer's name.
+
+    One refusal proves nothing: a machine that reboots may call before its old stream has ended. Two
+    machines run only if the first is heard between two calls of the second.
+    """
+    view, hello = state.peer(refused.sender), refused.hello
+    assert hello is not None
+    twin = Twin(hello.machine, hello.life, refused.because, since=state.now, at=state.now)
+    if view.twin and view.twin.life == hello.life and is_calling(rules, view, state.now):
+        twin = replace(twin, since=view.twin.since)
+    both_run = view.heard_at > twin.since and view.life != hello.life
+    twin = replace(twin, is_sure=both_run or not rules.counts_machine(view.name, hello.machine))
+    if twin.is_sure and not (view.twin and view.twin.is_sure and view.twin.life == hello.life):
+        state.warn(Kind.TWIN_REFUSED, peer=view.name, because=refused.because)
+    is_another = both_run and view.machine != hello.machine
+    state.update_peer(replace(view, twin=twin, has_twin=view.has_twin or is_another))
+
+
+# --- The leader chooses ---
+
+
+def has_news(state: State) -> bool:
+    """Return whether any member knows of a twin. This is asked after every event."""
+    return any(peer.twin or (peer.standing and peer.standing.twins) for peer in state.peers)
+
+
+def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
+    """Begin a change of the agreed configuration if another machine should count."""
+    leading, voters = state.leading, config.now.voters
+    assert leading is not None
+    can_store = all(peer.machine or not peer.version for peer in state.peers)
+    if rules.identity.arbitration is not Arbitration.MAJORITY or len(voters) < FEWEST_VOTERS:
+        return
+    machines = dict(config.now.machines)
+    for name in voters if can_store else ():
+        machine = wanted(rules, state, name, machines.get(name))
+        if machine is not None and machine != machines.get(name):
+            chosen = tuple({**machines, name: machine}.items())
+            change = ConfigChange(replace(config.now, machines=chosen), f"{name} has a twin")
+            state.leading = replace(leading, change=change)
+            state.warn(Kind.TWIN_CHOSEN, member=name, machine=machine)
+            return
+
+
+def wanted(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
+    """Return the machine that should count under this name, or None if nothing should change."""
+    reports = [p.standing for p in state.peers if p.standing and reaches(rules, p, state.now)]
+    is_reported = any(name in report.twins for report in reports)
+    if name == rules.me:
+        return rules.machine if is_reported or counted is not None else None
+    view = state.peer(name)
+    if counted is None:
+        is_heard = reaches(rules, view, state.now)
+        return view.machine if is_heard and (view.has_twin or is_reported) else None
+    if any(name in report.hears for report in reports):
+        return None
+    return successor_of_counted(rules, state, view)
+
+
+def successor_of_counted(rules: Rules, state: State, view: PeerView) -> str | None:
+    """Return the machine that has called for a lease while the counted one was silent."""
+    twin = view.twin
+    if twin is None or not is_calling(rules, view, state.now) or reaches(rules, view, state.now):
+        return None
+    has_waited = state.now - max(twin.since, state.since) >= rules.lease_ms
+    others_agree = rules.has_majority((rules.me, *reached(rules, state, state.now)))
+    return twin.machine if has_waited and others_agree else None
