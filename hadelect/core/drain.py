@@ -131,8 +131,8 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     if not drained or any(could_lead(rules, state, peer) for peer in heads):
         return ""
     return (
-        f"{' and '.join(drained)} is drained or being drained, and no other member could lead:"
-        f" `hadelect status` shows how things stand; {FORCE}"
+        f"no other member could lead (drained: {', '.join(drained)}); another `drain` may have been"
+        f" typed at the same moment: see `hadelect status`; {FORCE}"
     )
 
 

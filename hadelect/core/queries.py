@@ -765,8 +765,9 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
         for peer in state.peers
         if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now)
     ]
-    foreign = state.fitness.foreign
-    return (foreign, *twins) if foreign and rules.never_leads else tuple(twins)
+    if state.fitness.foreign and rules.never_leads:
+        return (f"on {rules.me}: {state.fitness.foreign}", *twins)
+    return tuple(twins)
 
 
 def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:

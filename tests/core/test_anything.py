@@ -14,10 +14,13 @@ from hadelect.core.events import (
     Event,
     ForeignControllee,
     Handover,
+    HandshakeFailed,
+    MakeWay,
     OrphanStillRunning,
     PeerRefused,
     Persisted,
     PersistFailed,
+    ReadinessChanged,
     Received,
     Reloaded,
     ReplicaChanged,
@@ -35,6 +38,7 @@ from hadelect.core.messages import (
     Alive,
     AliveAck,
     AskHandover,
+    AskState,
     DeathProof,
     Goodbye,
     Hello,
@@ -48,6 +52,7 @@ from hadelect.core.messages import (
     Refused,
     Report,
     Resign,
+    StateReply,
     Vote,
     VoteRequest,
     Withdraw,
@@ -101,13 +106,19 @@ STANDINGS = st.builds(
     hears=st.just((A, B)),
     controllee=st.just(standing().controllee),
     replica=st.one_of(st.none(), REPLICAS),
+    is_unable=st.booleans(),
+    declines=st.booleans(),
+    twins=st.lists(NAMES, max_size=1).map(tuple),
 )
 PROOFS = st.builds(DeathProof, TERMS, NAMES, SECRET)
 REFUSALS = st.one_of(st.none(), st.sampled_from(list(VoteDenial)))
 LEASES = st.sampled_from([0, 500, 3000, 60_000]).map(Millis)
 IDENTITY = Identity("pool", (A, B, C), (D,), Arbitration.MAJORITY, "NEGOTIATOR")
+HELLOS = st.builds(Hello, st.just(IDENTITY), WORDS, WORDS, machine=st.sampled_from(["", "a", "b"]))
 MESSAGES: st.SearchStrategy[Message] = st.one_of(
-    st.builds(Hello, st.just(IDENTITY), WORDS, WORDS),
+    HELLOS,
+    st.builds(AskState, TIMES, STANDINGS),
+    st.builds(StateReply, TIMES, STANDINGS),
     st.builds(Report, STANDINGS),
     st.builds(Alive, TERMS, TIMES, LEASES, HASHES, STANDINGS),
     st.builds(AliveAck, TERMS, TIMES, LEASES, STANDINGS),
@@ -139,6 +150,10 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(Received, NAMES, MESSAGES),
     st.builds(Received, NAMES, MESSAGES),
     st.builds(PeerRefused, NAMES, WORDS),
+    st.builds(PeerRefused, NAMES, st.just("a twin"), HELLOS, is_twin=st.just(True)),
+    st.builds(HandshakeFailed, NAMES, WORDS),
+    st.builds(ReadinessChanged, WORDS, st.booleans()),
+    st.builds(MakeWay, st.just(1), NAMES, WORDS),
     st.builds(DeathNotice, PROOFS),
     st.builds(SupervisorReady, HASHES),
     st.builds(OrphanStillRunning, WORDS),

@@ -452,3 +452,15 @@ def test_a_leader_that_is_no_member_costs_no_busy_loop():
 def test_a_leader_that_cannot_renew_the_lock():
     leader = leader_of(RULES, LOCK)
     assert "could not renew the lock" in reasons(leader.wait(LEASE))
+
+
+def test_any_member_writes_a_hold_into_a_lock_that_nobody_holds():
+    """The holder of the `disable` may be cut off from the file server."""
+    files, theirs = Files(), Lock(B, MARK[B])
+    config = PoolConfig(Term(64), 2, replace(LISTS, hold=Hold(A, False, "no file server", 0, 0)))
+    files.ask(Lock(A, MARK[A]), vote_for(64))
+    files.ask(theirs, OffersConfig(config))
+    assert files.claim.config != config.id, "the lock is held"
+    files.now += 4000
+    assert files.ask(theirs, OffersConfig(config)) == ()
+    assert (files.claim.config, files.claim.holder) == (config.id, None)

@@ -4,11 +4,13 @@ import json
 import shutil
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
+from tests.certificates import certify
 from tests.e2e.faults import proves
-from tests.e2e.host import Host
+from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
 from tests.e2e.lab import PATIENCE, Lab, Pool, until
 
@@ -224,6 +226,89 @@ def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> N
     if mode == "majority":
         assert lab.ran().pid == before.pid
         lab.never_two()
+
+
+def beside_a_twin(build: Build) -> Lab:
+    """Two heads and a witness. The fourth host runs under the witness's name, and is known."""
+    lab = build(Pool("majority", hosts=4))
+    first, second, witness, twin = lab.hosts
+    lists = {"HAD_LIST": f"{first.name}, {second.name}", "HAD_WITNESS_LIST": witness.name}
+    for host in lab.hosts:
+        host.configure({**lab.settings(host), **lists})
+    lab.start(first, second, witness)
+    lab.calm(first, second, witness, lease=3)
+    twin.start("--member", witness.name)
+    chosen = "only the vote of machine"
+    until(lambda: chosen in first.tail() + second.tail(), lab.pool.bound, first.tail)
+    assert first.cli("status").returncode == 1
+    return lab
+
+
+@proves("twin_witness", mode="majority")
+def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
+    """The standby keeps the witness that counts, and takes over. The old leader reaches only the
+    twin, and does not count its vote, also after a restart.
+    """
+    lab = beside_a_twin(build)
+    first, second, witness, twin = lab.hosts
+    leader = lab.settled(first, second, witness)
+    standby, before = second if leader is first else first, lab.ran()
+    time.sleep(16)  # From now on the twin would vote.
+    for one, other in ((leader, standby), (leader, witness), (standby, twin)):
+        lab.net.part(one.number, other.number)
+    after = lab.moved(before)
+    leader.kill(Part.DAEMON)
+    time.sleep(4 * lab.lease)
+    assert (after.member, lab.alone().pid) == (standby.name, after.pid)
+    lab.never_two()
+
+
+@proves("twin_witness", mode="majority")
+def test_the_twin_counts_when_the_first_machine_stays_off(build: Build) -> None:
+    """Nobody types a command. `status` is OK again, and the twin's vote elects the next leader."""
+    lab = beside_a_twin(build)
+    first, second, witness, _ = lab.hosts
+    witness.power_off()
+    until(lambda: first.cli("status").returncode == 0, lab.pool.bound + 60, first.tail)
+    leader, before = lab.settled(first, second), lab.ran()
+    leader.power_off()
+    assert lab.moved(before).member != leader.name
+    lab.never_two()
+
+
+def tls_of(host: Host, authority: Path) -> dict[str, object]:
+    authority.mkdir(exist_ok=True)
+    tls = certify(authority, f"IP:{host.address}")
+    return {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
+
+
+@proves("other_authority", mode="none")
+@pytest.mark.parametrize(
+    ("pools", "newcomers"),
+    [("ours", "theirs"), ("ours", ""), ("", "theirs")],
+    ids=["another authority", "no TLS", "only it has TLS"],
+)
+def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
+    build: Build, tmp_path: Path, pools: str, newcomers: str
+) -> None:
+    """It says what it sees and what to type. The pool goes on, and survives its leader."""
+    lab = build(Pool("none"))
+    first, second, newcomer = lab.hosts
+    for host in lab.hosts:
+        authority = newcomers if host is newcomer else pools
+        tls = tls_of(host, tmp_path / authority) if authority else {}
+        host.configure({**lab.settings(host), **tls, "HAD_ALLOW_INSECURE": str(not tls)})
+    lab.start(first, second)
+    leader = lab.calm(first, second, lease=3)
+    before = lab.ran()
+    newcomer.start()
+    advice = "hadelect init --force --from"
+    until(lambda: advice in str(newcomer.status()), lab.pool.bound, newcomer.tail)
+    time.sleep(20)  # A member that hears nobody would have started a scheduler by now.
+    assert lab.alone().pid == before.pid
+    leader.power_off()
+    assert lab.moved(before).member != newcomer.name
+    assert not newcomer.controllees()
 
 
 @proves("twice_one_name", mode="majority")

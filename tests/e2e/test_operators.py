@@ -3,10 +3,12 @@
 import json
 import signal
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
+from tests.e2e import lan
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, Lab, Pool, until
@@ -94,6 +96,41 @@ def test_a_handover_that_cannot_be_is_refused(build: Build, mode: str) -> None:
     assert leader.cli("handover", "--to", "10.77.0.99:1").returncode == 1
     assert lab.one() is leader
     assert lab.ran().pid == before.pid
+
+
+@proves("drained_at_once", mode="majority")
+def test_two_drains_at_once_leave_a_scheduler(build: Build) -> None:
+    """The scheduler is slow to stop, so the second command comes while the first one runs."""
+    lab = build(Pool("majority", witnesses=1, manner="slow"))
+    lab.start()
+    lab.calm()
+    heads = lab.hosts[:2]
+    with ThreadPoolExecutor(len(heads)) as operators:
+        answers = list(operators.map(lambda h: h.cli("drain", h.name, "--reason", "x"), heads))
+    assert max(answer.returncode for answer in answers) == 1
+    lab.one()
+    lab.never_two()
+
+
+@proves("successor_unable", mode="majority")
+def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> None:
+    """With the option that overrides the refusal, the scheduler moves there and comes back once."""
+    address = ("HAD_SERVICE_ADDRESS", "10.78.0.100/24")
+    lab = build(Pool("majority", witnesses=1, preset="", more=(address,)))
+    able, unable, _ = lab.hosts
+    lan.run("ip", "-n", able.namespace, "address", "add", "10.78.0.1/24", "dev", "eth0")
+    lab.start()
+    lab.led_by(able)
+    until(lambda: _member(able.status(), unable.name)["unready_because"], PATIENCE, able.tail)
+    before = lab.ran()
+    refused = able.cli("handover", "--force", "--reason", "a trial")
+    assert (refused.returncode, lab.alone().pid) == (1, before.pid)
+    assert "no device is in its subnet" in refused.stderr
+    moved = able.cli("handover", "--even-if-not-ready", within=60)
+    assert "is not ready yet" in moved.stderr
+    until(lambda: len(lab.journal.runs()) == 3, lab.pool.bound + 30, unable.tail)
+    assert lab.one(still=10) is able
+    lab.never_two()
 
 
 @proves("drained")

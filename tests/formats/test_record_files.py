@@ -16,7 +16,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime import store
-from hadelect.runtime.memory import FORMAT, Memory, Voters
+from hadelect.runtime.memory import FORMAT, Memory, Voters, encode
 from hadelect.runtime.store import Store, StoreError
 from hadelect.supervisor import double_slot_file, previous_run
 from hadelect.supervisor.spec import ConfigurationError
@@ -97,6 +97,15 @@ def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
     changed("election.record-1", tmp_path / store.FILE, record=record)
     with pytest.raises(StoreError, match=f"is damaged .*{key} is missing"):
         opened(tmp_path)
+
+
+def test_the_machine_that_counts_for_a_name_is_stored(tmp_path: Path) -> None:
+    """The key is optional. It names a voter by its place in the lists."""
+    agreed = body_of(HERE / "election.record-5")["agreed"] | {"machines": [[2, "c0ffee"]]}
+    changed("election.record-5", tmp_path / store.FILE, agreed=agreed)
+    found = opened(tmp_path).found
+    assert found.record.config.now.machines == (("w:51450", "c0ffee"),)
+    assert json.loads(encode(found))["agreed"] == agreed
 
 
 def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:

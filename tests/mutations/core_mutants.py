@@ -956,7 +956,59 @@ MISTAKES = (
     ),
 )
 
+NAMES_AND_MOVES = (
+    Mutant(
+        "every machine under a name counts",
+        "core/vocabulary.py",
+        "dict(self.machines).get(name, machine) == machine\n",
+        "bool(name)\n",
+        "each side of a split has the vote of one twin",
+        story("twin_has_one_vote"),
+    ),
+    Mutant(
+        "the second twin counts before the first one is given up",
+        "core/twins.py",
+        "== machine else NEITHER\n",
+        "== machine else machine\n",
+        "the leader and the second twin agree, and the others still elect with the first",
+        test("core/test_twins.py"),
+    ),
+    Mutant(
+        "a failed handshake is silence",
+        "core/queries.py",
+        " or unverified_peer(rules, state)\n",
+        "\n",
+        "a reinstalled head leads beside a healthy pool",
+        story("operator13_another_authority_none"),
+    ),
+    Mutant(
+        "a standby is drained without asking",
+        "core/drain.py",
+        "    if pending.waits_for and state.now",
+        "    if False and state.now",
+        "two drains at the same moment leave no scheduler",
+        story("operator14_two_drains_at_once"),
+    ),
+    Mutant(
+        "a leader makes way without a cooldown",
+        "core/resign.py",
+        "replace(state.fitness, trouble=trouble, has_made_way=True)",
+        "state.fitness",
+        "the scheduler moves in circles",
+        story("move_no_circles"),
+    ),
+    Mutant(
+        "only the holder writes a hold into the lock",
+        "core/lock.py",
+        " or (config.now.hold and self._denial(None) is None)",
+        "",
+        "a head that has lost its disk leads beside the holder of a disable",
+        story("lock_learns_of_a_hold"),
+    ),
+)
+
 CORE = (
+    *NAMES_AND_MOVES,
     *PROMISES,
     *RESTARTS,
     *AUTHORITY,

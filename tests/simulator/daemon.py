@@ -9,7 +9,7 @@
 
 from typing import TYPE_CHECKING
 
-from hadelect.core import text
+from hadelect.core import text, twins
 from hadelect.core.effects import (
     Answer,
     Cancel,
@@ -29,6 +29,7 @@ from hadelect.core.effects import (
 from hadelect.core.events import (
     ControlleeChanged,
     Event,
+    HandshakeFailed,
     OrphanStillRunning,
     PeerRefused,
     Persisted,
@@ -134,6 +135,8 @@ class Daemon(Sleeper):
             self.machine.replication.stepped(self)
         if state.fitness is not before.fitness and before.fitness.until and not state.fitness.until:
             self._fit_again()
+        if state.primary.waits_until > before.primary.waits_until:
+            world.referees.causes.note("the primary waits", state.primary.waits_until - self.now())
         if self.alive:
             self.arm()
 
@@ -149,6 +152,8 @@ class Daemon(Sleeper):
         for name in known:
             if name not in rules.peers and name in self.world.machines:
                 self.later(rules.lease_ms, self._leave, name)
+        for name, _ in rules.machines:
+            self.world.network.drop_if_uncounted(self, name)
 
     def _leave(self, name: Name) -> None:
         """A real stream to a former peer ends at the latest when it was silent for a lease."""
@@ -189,15 +194,20 @@ class Daemon(Sleeper):
             self.feed(SupervisorReady(over.next_secret_hash) if doubted else over)
 
     def hello(self) -> Hello:
-        life = f"{self.name}/{self.machine.lives}"
+        life = f"{self.name}/{self.own.machine}/{self.machine.lives}"
         role, config = role_to_tell(self.state), self.state.record.config
-        return Hello(self.own.identity, "sim", life, role, config)
+        return Hello(self.own.identity, "sim", life, role, config, machine=self.own.machine)
 
     def objection(self, name: Name, hello: Hello) -> str:
         """Why that one must not take part; empty = it may."""
         if because := text.misfit(self.hello(), hello):
             return because
-        return "" if name in self.rules.peers else text.stranger(name)
+        rules = self.rules
+        if name not in rules.peers:
+            return text.stranger(name)
+        return twins.objection(rules, name, hello) or twins.objection(
+            rules, self.name, self.hello()
+        )
 
     def meet(self, name: Name, hello: Hello, because: str) -> None:
         """They have exchanged Hellos, then one hung up. `because`: why it was this one."""
@@ -209,7 +219,13 @@ class Daemon(Sleeper):
             if self._strangers.get(name) == because or name in self.rules.peers:
                 return
             self._strangers[name] = because
-        self.run(self.feed, PeerRefused(name, because, hello))
+        is_twin = because == twins.objection(self.rules, name, hello)
+        self.run(self.feed, PeerRefused(name, because, hello, is_twin=is_twin))
+
+    def cannot_verify(self, name: Name) -> None:
+        """That one has another authority. Only a member that is new looks who answers there."""
+        if self.state.record.config is None:
+            self.run(self.feed, HandshakeFailed(name, "a hadelect of another authority answers"))
 
     # -- the supervisor's client -----------------------------------------------------------------
 
@@ -298,7 +314,7 @@ class Daemon(Sleeper):
             self.world.counters[f"refused: {message.refusal.value}"] += 1
         if effect.to == LOCK:
             self._lock.send(message)
-        else:
+        elif self.world.network.twin is None or self.world.network.is_end(self, effect.to):
             self.world.network.send(self.name, effect.to, message)
 
     def send_datagram(self, effect: SendDatagram) -> None:

@@ -204,9 +204,16 @@ def draw_aimed_pool(dice: Random) -> tuple[Rules, ...]:
     return with_timings(rules, timings)
 
 
+# Members and witnesses.
+OPERATED_POOLS = ((2, 0), (2, 0), (2, 1), (2, 1), (2, 1), (3, 0), (3, 0), (4, 0), (4, 1), (5, 0))
+
+
 def draw_operated_pool(dice: Random) -> tuple[Rules, ...]:
-    size, witnesses = dice.choice(((2, 0), (2, 0), (2, 1), (3, 0), (3, 0), (3, 0), (4, 0), (5, 0)))
-    pool = pool_of(size, witnesses, unfit_cooldown_ms=8000, restart_window_ms=60_000)
+    size, witnesses = dice.choice(OPERATED_POOLS)
+    primary = dice.random() < 0.15
+    pool = pool_of(
+        size, witnesses, use_primary=primary, unfit_cooldown_ms=15_000, restart_window_ms=60_000
+    )
     return with_timings(pool, [dice.choice(TIMINGS[:6])] * len(pool))
 
 

@@ -66,6 +66,11 @@ class FileServer:
         self._back_at.clear()
         self._mounts.clear()
 
+    def is_usable(self, name: Name) -> bool:
+        return (
+            self._mounts.get(name, Mount.RIGHT) is Mount.RIGHT and not self._world.faults.files_late
+        )
+
     def config(self) -> PoolConfig | None:
         return self._configs.get(self.claim.config)
 
@@ -182,6 +187,9 @@ class LockClient:
     def _go_on(self, answers: Answers, answer: tuple[Any, Millis] | None) -> None:
         """`answer`: to the last request, and when it came; None at the beginning."""
         daemon = self._daemon
+        if answer:
+            works = not isinstance(answer[0], OSError) and daemon.world.files.is_usable(daemon.name)
+            daemon.world.referees.limits.lock_answered(daemon, works=works)
         if answer and isinstance(answer[0], OSError):
             daemon.feed(PeerRefused(LOCK, f"the lock cannot be used: {answer[0]}"))
             return self._next()

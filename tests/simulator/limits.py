@@ -9,7 +9,8 @@ The referees ask here only when they are about to stop a day. The report counts 
    the other leader for a whole lease, and no third member can tell it of that leader. Both may
    run until `resolve_ms` after the stream carries messages again. The day goes on.
 3. A forgotten hold: disks were lost or restored during a hold, and with the members that it began
-   without, these are a majority. In mode lock: the lock was restored, or had never got the hold.
+   without, these are a majority. In mode lock: the lock was restored, or no member that knew of
+   the hold could use the lock for long enough to write the hold there.
 """
 
 from collections.abc import Iterable
@@ -27,6 +28,7 @@ OUTDATED_DISABLE = "limit: an outdated disable"
 SPLIT_BY_LOSSES = "limit: a split by losses"
 FORGOTTEN_HOLD = "limit: a forgotten hold"
 LIMITS = (OUTDATED_DISABLE, SPLIT_BY_LOSSES, FORGOTTEN_HOLD)
+LEASES_TO_WRITE = 3  # A member waits a lease for the last holder of the lock, and then writes.
 
 
 class LimitReached(Exception):
@@ -39,6 +41,9 @@ class Limits:
         self._outdated: dict[Name, Hold] = {}  # What a backup has brought back to its holder.
         self._absent: tuple[Name, ...] = ()  # The last hold began without them …
         self._forgot: list[Name] = []  # … and these have lost their disks since.
+        # For a daemon that knows of the hold: since when, and until when, it has used the lock.
+        self._uses_lock: dict[Daemon, tuple[int, int]] = {}
+        self._lock_could_know = False
         # Who won, and the leader that it could not hear -> when their stream works again.
         self._splits: dict[tuple[Name, Name], int] = {}
 
@@ -77,6 +82,16 @@ class Limits:
 
     def hold_begins(self, absent: tuple[Name, ...]) -> None:
         self._absent, self._forgot = absent, []
+        self._uses_lock, self._lock_could_know = {}, False
+
+    def lock_answered(self, daemon: "Daemon", *, works: bool) -> None:
+        """Note for how long a member that knows of the hold has used the lock without a break."""
+        now, rules = self._world.now, daemon.rules
+        since, last = self._uses_lock.pop(daemon, (now, now))
+        if works and rules.hold is not None:
+            since = since if now - last < rules.lease_ms else now
+            self._uses_lock[daemon] = (since, now)
+            self._lock_could_know |= now - since > LEASES_TO_WRITE * rules.lease_ms
 
     def forgets_hold(self, name: Name) -> None:
         self._forgot.append(name)
@@ -87,7 +102,8 @@ class Limits:
             return
         if rules.uses_lock:
             in_lock = self._world.files.config()
-            is_forgotten = LOCK in self._forgot or in_lock is None or in_lock.hold != rules.hold
+            lacks_hold = in_lock is None or in_lock.hold != rules.hold
+            is_forgotten = LOCK in self._forgot or (lacks_hold and not self._lock_could_know)
         else:
             lacking = {*self._absent, *self._forgot} - {rules.hold.holder}
             is_forgotten = 2 * len(lacking.intersection(rules.voters)) > len(rules.voters)

@@ -33,6 +33,7 @@ class Machine:
         self.widest_margin_ms = rules.margin_ms  # Of all that it ran with.
         self.name = rules.me
         self.peers = rules.peers  # As its supervisor was last told.
+        self.authority = "the pool's"  # Of its certificate.
         self.up = False
         self.boot = 0  # Names the boot: the boot id.
         self.lives = 0  # Of supervisors, over all boots.

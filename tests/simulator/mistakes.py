@@ -1,4 +1,4 @@
-"""An operator's mistakes beside his commands: a wrong file, a clone, a mount, an old lock."""
+"""An operator's mistakes beside his commands: a wrong file, a clone, a twin, a bad mount."""
 
 from random import Random
 from typing import TYPE_CHECKING
@@ -9,6 +9,7 @@ from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import Mount
 from tests.simulator.machine import Machine
+from tests.simulator.twin import Twin
 from tests.simulator.world import World
 
 if TYPE_CHECKING:
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 LOOK_MS = 250
 MISTAKES = ("wrong_mode", "clone", "bad_mount", "older_lock")
+WITHOUT_LOCK = ("wrong_mode", "clone", "twin", "twin")
+OTHER_AUTHORITIES = "members reinstalled under another authority"
 
 
 def restart_in(machine: Machine, mode: Arbitration) -> None:
@@ -24,6 +27,29 @@ def restart_in(machine: Machine, mode: Arbitration) -> None:
         machine.rules, identity=replace(machine.rules.identity, arbitration=mode)
     )
     machine.kill_daemon()
+
+
+def reinstall(machine: Machine, authority: str) -> None:
+    """The machine comes back with an empty disk, and with a certificate of this authority."""
+    machine.power_off()
+    machine.wipe()
+    machine.authority = authority
+    machine.world.say(machine.name, f"has a certificate of this authority: {authority}")
+    machine.power_on()
+
+
+def found_second_pool(world: World, dice: Random) -> None:
+    """Somebody types `init --members` on a reinstalled standby of a healthy pool, and later
+    `init --from`. The referees see to it that it does not lead beside that pool.
+    """
+    standbys = [machine for machine in world.machines.values() if machine.tree is None]
+    if standbys:
+        machine = dice.choice(standbys)
+        right = machine.authority
+        world.counters[OTHER_AUTHORITIES] += 1
+        reinstall(machine, "its own")
+        world.run_for(10_000 + 5 * world.referees.slowest.lease_ms)
+        reinstall(machine, right)
 
 
 class Clone:
@@ -75,7 +101,7 @@ class Mistakes:
         self._clones: list[Clone] = []
 
     def make_one(self) -> None:
-        names = MISTAKES if self.mode is Arbitration.LOCK else MISTAKES[:2]
+        names = MISTAKES if self.mode is Arbitration.LOCK else WITHOUT_LOCK
         mistake: Callable[[Machine], bool] = getattr(self, name := self.dice.choice(names))
         holders = [m for m in self.world.machines.values() if m.daemon and m.daemon.rules.holds]
         machine = self.world.machines[self.dice.choice(self.world.names)]
@@ -88,6 +114,8 @@ class Mistakes:
         for clone in self._clones:
             clone.machine.power_off()
         self._clones.clear()
+        if (twin := self.world.network.twin) is not None:
+            twin.machine.power_off()
 
     def wrong_mode(self, machine: Machine) -> bool:
         """In one file of several. Its disk stays: an empty one knows of no other mode."""
@@ -107,6 +135,19 @@ class Mistakes:
             return False
         self._clones.append(Clone(machine))
         return True
+
+    def twin(self, _: Machine) -> bool:
+        """A witness gets a twin. If it has one, a split parts the two, or the original is lost."""
+        world, twin = self.world, self.world.network.twin
+        witnesses = [machine for machine in world.machines.values() if machine.rules.witness]
+        if twin is None and witnesses:
+            Twin(witnesses[0])
+        elif twin is not None and self.dice.random() < 0.3:
+            twin.original.power_off()
+        elif twin is not None:
+            others = [name for name in world.names if name != twin.name]
+            twin.split(self.dice.sample(others, len(others) // 2))
+        return bool(witnesses)
 
     def bad_mount(self, machine: Machine) -> bool:
         self.world.files.mount(machine.name, self.dice.choice((Mount.MISSING, Mount.READ_ONLY)))

@@ -18,6 +18,7 @@ from hadelect.core.vocabulary import Name
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
+    from tests.simulator.twin import Twin
     from tests.simulator.world import World
 
 RETRANSMIT_MS = 200  # TCP's smallest; doubles.
@@ -64,6 +65,7 @@ class Network:
         self.longer: dict[Link, int] = {}  # So many milliseconds more than others: other sites.
         self.deaf: dict[Name, bool] = {}  # Members that death notices do not reach.
         self.watchers: list[Callable[[], None]] = []  # Called when links were cut or have healed.
+        self.twin: Twin | None = None
         self._streams: dict[Link, Stream] = {}
         for place, one in enumerate(world.names):
             for other in world.names[place + 1 :]:
@@ -156,7 +158,7 @@ class Network:
     def _answered(self, stream: Stream) -> None:
         world = self.world
         one, other = stream.pair
-        first, second = world.machines[one].daemon, world.machines[other].daemon
+        first, second = self._answering(one, other), self._answering(other, one)
         stream.dialling = False
         if first is None or second is None or self.is_cut(one, other):
             return  # Its boot, or healing, dials again.
@@ -167,9 +169,14 @@ class Network:
             longest = max(REDIAL_MS, first.rules.heartbeat_ms)
             self._dial_later(stream, world.dice.randint(REDIAL_MS, longest))
             return
-        ours, theirs = first.hello(), second.hello()
         if stream.ends:
             return
+        if first.machine.authority != second.machine.authority:
+            first.cannot_verify(other)
+            second.cannot_verify(one)
+            self._dial_later(stream, first.rules.heartbeat_ms)
+            return
+        ours, theirs = first.hello(), second.hello()
         objections = first.objection(other, theirs), second.objection(one, ours)
         if any(objections):  # Both have the other's Hello.
             first.meet(other, theirs, objections[0])
@@ -185,6 +192,24 @@ class Network:
         stream.ready, stream.blocks = {}, []
         self._carry(stream, one, other, ours)
         self._carry(stream, other, one, theirs)
+
+    def _answering(self, name: Name, peer: Name) -> "Daemon | None":
+        if self.twin is not None and self.twin.name == name:
+            return self.twin.answering(peer)
+        return self.world.machines[name].daemon
+
+    def is_end(self, daemon: "Daemon", peer: Name) -> bool:
+        """Return whether that peer's stream leads to this daemon, and not to its twin."""
+        stream = self._streams.get((daemon.name, peer))
+        return stream is not None and stream.ends.get(daemon.name) is daemon
+
+    def drop_if_uncounted(self, daemon: "Daemon", peer: Name) -> None:
+        """End this daemon's stream if the pool counts another machine under that name."""
+        other = (
+            self._streams[daemon.name, peer].ends.get(peer) if self.is_end(daemon, peer) else None
+        )
+        if other is not None and not daemon.rules.counts_machine(peer, other.own.machine):
+            self.leave(daemon.name, peer)
 
     def _dial_later(self, stream: Stream, gap_ms: int) -> None:
         stream.dialling = True
@@ -272,6 +297,8 @@ class Network:
         self.healed_at = world.now
         healed = list(self.cuts)
         self.cuts.clear()
+        if self.twin is not None:
+            self.twin.heal()
         for source, to in healed:
             stream = self._streams[source, to]
             held, stream.held = stream.held, []

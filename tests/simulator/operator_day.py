@@ -1,8 +1,10 @@
-"""A day with a tired operator, and the two referees that judge his commands.
+"""A day with a tired operator, and the referees that judge his commands.
 
 1. A refused command has touched no scheduler, and its dry run gave the same verdict.
 2. Once the faults have ended, typing what `status` says brings a scheduler back, also if some
    machines are gone for good.
+3. Two commands at the same moment do not leave a healthy pool without a scheduler.
+4. If only one machine runs under a name, it takes part again without a command.
 """
 
 from random import Random
@@ -10,6 +12,7 @@ from random import Random
 from hadelect.core.frozen import replace
 from hadelect.core.pool_config import id_of
 from hadelect.core.vocabulary import Name
+from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.faults import Faults
 from tests.simulator.init import Init
@@ -20,6 +23,7 @@ from tests.simulator.world import World
 TYPED, DONE = "commands typed", "commands done"
 JUDGED = "refusals that touched nothing"
 WAYS_OUT = "commands from status that worked"
+PAIRS = "pairs of commands at the same moment"
 REST_MS = 40_000  # After so long, who reboots is back and no longer mute.
 WAY_OUT_MS = 120_000
 
@@ -50,6 +54,40 @@ class OperatorDay:
     def _idea(self, at: Name) -> list[str]:
         return self.operator.idea(at, changes_members=self.mistakes.wrong_file is None)
 
+    def work_in_pairs(self) -> None:
+        """Two operators type at two terminals of a healthy pool: referee 3."""
+        world, dice = self.world, self.dice
+        one, other = (dice.choice(world.names) for _ in range(2))
+        first, second = self._idea_for_a_pair(one), self._idea_for_a_pair(other)
+        self.operator.begins(one, first)
+        world.run_for(dice.choice((0, 0, 2, 10, 50, 500)))
+        self.operator.types(other, second)
+        world.counters[PAIRS] += 1
+        world.run_for(2 * world.referees.slowest.lease_ms)
+        until = world.now + bound_ms(world.referees.slowest, world.faults)
+        while not self._trees():
+            if world.now > until:
+                both = f"`{' '.join(first)}` and `{' '.join(second)}`"
+                world.referees.broken(f"{both} at the same moment leave no scheduler")
+            world.run_for(500)
+
+    def _idea_for_a_pair(self, at: Name) -> list[str]:
+        chance = self.dice.random()
+        if chance < 0.4:
+            return ["drain", self.dice.choice(self.world.names)]
+        return ["restart"] if chance < 0.45 else self._idea(at)
+
+    def check_twin_is_replaced(self) -> None:
+        """The twin has been off for a while: referee 4."""
+        world = self.world
+        for name in world.leaders():
+            daemon = world.machines[name].daemon
+            assert daemon is not None
+            for member, counted in daemon.rules.machines:
+                is_stuck = counted != world.machines[member].rules.machine
+                if is_stuck and daemon.rules.hold is None:
+                    world.referees.broken(f"{member} runs alone under its name, and does not count")
+
     def work_in_trouble(self) -> None:
         """Commands and mistakes, while other things go wrong."""
         world, dice = self.world, self.dice
@@ -62,14 +100,18 @@ class OperatorDay:
                 self._type(at, self._idea(at))
             world.run_for(dice.choice((10, 1000, 3000, 6000)))
 
-    def work_at_rest(self) -> None:
-        """What is off or not mounted stays so, but nothing more happens: referee 1."""
+    def rest(self) -> None:
+        """What is off or not mounted stays so, but nothing more happens."""
         world = self.world
         world.faults = Faults()
         world.heal()
         for machine in world.machines.values():
             machine.mend()
         world.run_for(REST_MS)
+
+    def type_at_rest(self) -> None:
+        """Nothing but his commands can touch a scheduler now: referee 1."""
+        world = self.world
         for _ in range(4):
             before = self._trees()
             world.run_for(2 * world.referees.slowest.lease_ms)

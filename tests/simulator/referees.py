@@ -10,7 +10,7 @@ changes:
 3. No term has two leaderships. A term's remainder names its leader. No vote is given twice.
    Only a pool that has lost every trace of a term may use it again, as a new pool would.
 4. In modes majority and lock, a fencing token is never lower than the one before it. The exception
-   is a disk or a lock that has lost its records since the votes for the earlier token were given.
+   is that the lock, or every member that voted for both terms, has lost its records in between.
    The report counts these exceptions.
 5. No tree runs without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign is sent, only when nothing is left of that tree.
@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, NoReturn
 from hadelect.core.effects import Record
 from hadelect.core.lock import Claim
 from hadelect.core.messages import DeathProof
-from hadelect.core.pool_config import in_words, with_config
+from hadelect.core.pool_config import id_of, in_words, with_config
 from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, TERM_STRIDE, Name, PoolConfig, Role, Rules, Term
 from tests.simulator.bounds import bound_ms, resolve_ms
@@ -143,7 +143,9 @@ class Referees:
         won_by = self._won_by.get(init.term)
         if LOCK in voters and not (won_by and won_by.elects_itself):
             return LOCK in forgot
-        return bool(forgot)
+        in_both = [name for name in voters if name in self._votes.get(init.term, {})]
+        # Without a common voter, the two terms were won under different configurations.
+        return all(name in forgot for name in in_both) if in_both else bool(forgot)
 
     def _check_won(self, init: "Init") -> None:
         """Check that this member led the tree's term.
@@ -223,7 +225,10 @@ class Referees:
 
     def persisted(self, name: Name, record: Record) -> None:
         config = None if record.started_without_record else record.config
-        if config != self._configs.get(name):
+        twin, known = self.world.network.twin, self._configs.get(name)
+        if twin is not None and twin.name == name:  # The two disks count as one.
+            config = max(config, known, key=id_of)
+        if config != known:
             self._configs[name] = config
             self.partings.note()
             if self.majority:

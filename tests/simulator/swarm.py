@@ -16,6 +16,7 @@ from hadelect.core.vocabulary import Arbitration, Role, Rules
 from tests.simulator.aimed import ROUNDS, Aim
 from tests.simulator.bounds import bound_ms, converge_ms, cooldown_ms, mute_ms
 from tests.simulator.chaos import Chaos
+from tests.simulator.circles import trouble_on_leaders
 from tests.simulator.drawing import (
     CHANGES,
     TIGHT_MS,
@@ -34,6 +35,7 @@ from tests.simulator.drawing import (
 )
 from tests.simulator.faults import Faults
 from tests.simulator.limits import LimitReached
+from tests.simulator.mistakes import found_second_pool
 from tests.simulator.operator_day import OperatorDay, milder
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import ReplicaChaos, consent, restart_if_deleted
@@ -138,6 +140,9 @@ def live_through(world: World, dice: Random, kind: str) -> None:
         heal(world)
         liveness(world)
     if kind == "last":
+        if world.replicas is None:
+            found_second_pool(world, dice)
+            liveness(world)
         n_minus_one(world, dice)
     return None
 
@@ -156,13 +161,24 @@ def be_operated(world: World, dice: Random) -> None:
     faults, day = world.faults, OperatorDay(world, dice)
     heal(world)
     liveness(world, calm_ms=0)
-    world.faults, world.referees.settled = faults, False  # His referees judge what moves.
+    world.referees.settled = False  # His referees judge what moves.
+    if dice.random() < 1 / 2:
+        dice.choice((trouble_on_leaders, trouble_on_leaders, found_second_pool))(world, dice)
+        liveness(world, calm_ms=0)
+        world.referees.settled = False
+    day.work_in_pairs()
+    day.work_in_pairs()
+    undrain_all(world)
+    world.faults = faults
     day.work_in_trouble()
-    day.work_at_rest()
+    day.rest()
+    day.type_at_rest()
     day.mistakes.undo_all()
     heal(world)
     day.follow_status([])
-    day.work_at_rest()
+    day.rest()
+    day.check_twin_is_replaced()
+    day.type_at_rest()
     day.follow_status(day.burn_some())
 
 
@@ -194,10 +210,15 @@ def heal(world: World) -> None:
         machine.start_service()
 
 
-def undrain(world: World) -> None:
+def undrain_all(world: World) -> None:
     for machine in world.machines.values():
         if machine.daemon is not None and machine.daemon.state.record.drained:
             machine.command(Drain(0, False, "all is well again"))
+
+
+def end_maintenance(world: World) -> None:
+    undrain_all(world)
+    for machine in world.machines.values():
         daemon = machine.daemon
         leading = daemon.state.leading if daemon else None
         if daemon and daemon.rules.holds and leading and leading.change is None:
@@ -213,7 +234,7 @@ def liveness(world: World, calm_ms: int = CALM_MS) -> None:
     longest = slowest.lease_ms
     since = None  # Since when all agree: for a lease, so that nothing of the bad day is under way.
     while since is None or world.now - since < longest:
-        undrain(world)
+        end_maintenance(world)
         if world.now - start > CONSENT_MS:
             consent(world)
         world.run_for(LOOK_MS)
@@ -262,8 +283,8 @@ def agreed(world: World) -> bool:
     if primary not in (None, leader.name):
         first = world.machines[primary] if primary else leader
         theirs = first.daemon.state if first.daemon else None
-        waits = theirs and (theirs.fitness.controllee or theirs.spares == leader.name)
-        if first.up and not waits:
+        waits = theirs and (theirs.fitness.until or theirs.spares == leader.name)
+        if first.up and not waits and leader.daemon.now() >= state.primary.waits_until:
             return False
     term = leader.daemon.state.term
     config = leader.daemon.state.record.config

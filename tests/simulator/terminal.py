@@ -11,7 +11,16 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Answer
-from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Order, Retry
+from hadelect.core.events import (
+    ChangePool,
+    Drain,
+    ForcePool,
+    Handover,
+    HoldPool,
+    Order,
+    Restart,
+    Retry,
+)
 from hadelect.core.frozen import replace
 from hadelect.core.pool_config import id_of, settings_of
 from hadelect.core.queries import reached
@@ -41,6 +50,7 @@ class Operator:
         self.world = world
         self.dice = dice
         self._number = 1000
+        self._waits = True  # For the answer to a command.
 
     # -- reading ---------------------------------------------------------------------------------
 
@@ -80,11 +90,19 @@ class Operator:
                 return self._ask(daemon, ForcePool(0, lost, WHY))
             case ["member", "add" | "remove", name]:
                 return self._members(daemon, Name(name), dry_run=dry_run)
-            case ["undrain", name]:
-                return self._ask(self._reach(daemon, Name(name)), Drain(0, False, WHY))
+            case ["drain" | "undrain" as verb, name]:
+                return self._ask(self._reach(daemon, Name(name)), Drain(0, verb == "drain", WHY))
+            case ["restart"]:
+                return self._ask(self._leader(daemon), Restart(0, WHY))
             case ["retry", name]:
                 return self._ask(self._reach(daemon, Name(name)), Retry(0, WHY))
         raise ValueError(" ".join(words))
+
+    def begins(self, at: Name, words: list[str]) -> None:
+        """Send the first order of this command, and turn to another terminal at once."""
+        self._waits = False
+        self.types(at, words)
+        self._waits = True
 
     def _hold(
         self, daemon: "Daemon", words: list[str], absent: tuple[Name, ...], *, dry_run: bool
@@ -172,7 +190,8 @@ class Operator:
         self._number += 1
         number, answers = self._number, self.world.answers
         daemon.machine.command(replace(order, id=number))
-        self._wait(lambda: number in answers or not daemon.alive, PATIENCE_MS)
+        if self._waits:
+            self._wait(lambda: number in answers or not daemon.alive, PATIENCE_MS)
         return verdict_of(answers.get(number))
 
     def _wait(self, is_over: Callable[[], bool], longest_ms: int) -> bool:

@@ -7,10 +7,12 @@ import pytest
 from hadelect.core import member
 from hadelect.core.events import Event, Received
 from hadelect.core.frozen import replace
+from hadelect.core.messages import OffersConfig
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules
 from tests.simulator import coverage
 from tests.simulator.faults import Faults
+from tests.simulator.file_server import LockClient
 from tests.simulator.limits import (
     FORGOTTEN_HOLD,
     LIMITS,
@@ -133,6 +135,24 @@ def test_a_hold_that_one_disk_has_forgotten_is_no_limit() -> None:
     obey(script, "run 20s")
     with pytest.raises(BrokenPromise, match="two schedulers run"):
         script.machine("cm2").supervisor.init.start(65, Millis(10**9))
+
+
+@pytest.mark.parametrize(("away", "is_limit"), [("1h", True), ("20s", False)])
+def test_a_lock_that_lacks_the_hold_is_a_limit_only_if_nobody_could_write_it(
+    monkeypatch: pytest.MonkeyPatch, away: str, is_limit: bool
+) -> None:
+    script = Script()
+    obey(script, f"pool 2 lock; run 3s; files-hang {away}; run 10s; on cm1 disable --on cm2")
+    obey(script, "run 2s; files-hang 1h cm2; cut cm2")
+    send = LockClient.send  # The bug: a standby tells the lock nothing.
+    monkeypatch.setattr(
+        LockClient, "send", lambda to, said: isinstance(said, OffersConfig) or send(to, said)
+    )
+    obey(script, "run 30s; power-off cm1; wipe cm1")
+    script.world.files.heal()
+    script.world.files.leaves((Name("cm2"),), 1 << 40)
+    with pytest.raises(LimitReached if is_limit else BrokenPromise):
+        obey(script, "power-on cm1; run 60s")
 
 
 # -- a split by losses ---------------------------------------------------------------------------

@@ -1,18 +1,24 @@
 """Days with a tired operator; and that their referees can fail."""
 
+from random import Random
+
 import pytest
 
 from hadelect.core import member
 from hadelect.core.effects import Answer, EndRun
-from hadelect.core.events import HoldPool
+from hadelect.core.events import Drain, HoldPool
 from hadelect.core.frozen import replace
-from hadelect.core.state import Decision
+from hadelect.core.state import Decision, Fitness
+from hadelect.core.vocabulary import Rules
 from tests.seeds import few_first
 from tests.simulator import terminal
+from tests.simulator.circles import trouble_on_leaders
+from tests.simulator.faults import Faults
 from tests.simulator.operator_day import DONE, TYPED
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import bad_day
-from tests.simulator.world import Core
+from tests.simulator.twin import Twin
+from tests.simulator.world import Core, World, pool_of
 
 
 @pytest.mark.parametrize("seed", few_first(range(100), 6))
@@ -61,3 +67,42 @@ def test_a_status_without_advice_is_found(monkeypatch):
     monkeypatch.setattr(terminal.Operator, "status", lambda *_: ["NO LEADER"])
     with pytest.raises(BrokenPromise, match="no way out"):
         live_some_days(Core())
+
+
+def settled_pool(core, size=2):
+    world = World(pool_of(size, 1, unfit_cooldown_ms=15_000), 1, Faults(), core)
+    for machine in world.machines.values():
+        machine.power_on()
+    world.run_for(5000)
+    return world
+
+
+def test_two_drains_that_leave_no_scheduler_are_found():
+    def step(rules, state, event, now):
+        forced = replace(event, force=True) if isinstance(event, Drain) else event
+        return member.step(rules, state, forced, now)
+
+    with pytest.raises(BrokenPromise, match="at the same moment leave no scheduler"):
+        live_some_days(Core(step=step))
+
+
+def test_a_scheduler_that_moves_in_circles_is_found():
+    def step(rules, state, event, now):
+        return member.step(rules, replace(state, fitness=Fitness()), event, now)
+
+    def live_some_rounds():
+        for seed in range(10):
+            trouble_on_leaders(settled_pool(Core(step=step)), Random(seed))
+
+    with pytest.raises(BrokenPromise, match="moves in circles"):
+        live_some_rounds()
+
+
+def test_a_twin_that_votes_is_found(monkeypatch):
+    monkeypatch.setattr(Rules, "counts_machine", lambda *_: True)
+    world = settled_pool(Core())
+    twin = Twin(world.machines["w1"])
+    world.run_for(20_000)
+    twin.split(world.leaders())
+    with pytest.raises(BrokenPromise, match="two schedulers run"):
+        world.run_for(30_000)

@@ -21,6 +21,8 @@ from hadelect.core.events import (
     ForeignControllee,
     Handover,
     HoldPool,
+    MakeWay,
+    ReadinessChanged,
     Restart,
     Retry,
     Shutdown,
@@ -32,11 +34,12 @@ from tests.simulator.configuring import UnknownCommand, configured, millis
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import Mount
 from tests.simulator.machine import Machine
-from tests.simulator.mistakes import Clone
+from tests.simulator.mistakes import Clone, reinstall
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
 from tests.simulator.swarm import views
 from tests.simulator.terminal import Operator
+from tests.simulator.twin import Twin
 from tests.simulator.world import World, pool_of
 
 RULE = "----"
@@ -323,12 +326,39 @@ class Script:
     def clone(self, words: list[str]) -> None:
         Clone(self.machine(words[0]))
 
+    def twin(self, words: list[str]) -> None:
+        """`twin WITNESS [off|splits MEMBER …]`: these members then reach only the twin."""
+        twin = self.world.network.twin or Twin(self.machine(words[0]))
+        if "off" in words:
+            twin.machine.power_off()
+        elif "splits" in words:
+            twin.split([self.machine(name).name for name in words[2:]])
+
+    def reinstall(self, words: list[str]) -> None:
+        """`reinstall MEMBER [alone]`: with `alone`, it gets an authority of its own."""
+        reinstall(self.machine(words[0]), "its own" if "alone" in words else "the pool's")
+
+    def readiness(self, words: list[str]) -> None:
+        """`readiness MEMBER ready|unready|unable`."""
+        daemon = self.machine(words[0]).daemon
+        assert daemon is not None
+        why = {"unready": "its collector is empty", "unable": "it has no device for the address"}
+        daemon.feed(ReadinessChanged(why.get(words[1], ""), is_unable=words[1] == "unable"))
+
+    def make_way(self, words: list[str]) -> None:
+        """`make-way LEADER MEMBER`: the leader finds that it cannot hold the service address."""
+        self._commands += 1
+        order = MakeWay(self._commands, Name(words[1]), "it cannot hold the service address")
+        self.machine(words[0]).command(order)
+
     def handover(self, words: list[str]) -> None:
-        """`handover LEADER [to MEMBER] [force]`."""
+        """`handover LEADER [to MEMBER] [force] [even-if-not-ready]`."""
         self._commands += 1
         to = Name(words[words.index("to") + 1]) if "to" in words else None
-        force = "force" in words
-        self.machine(words[0]).command(Handover(self._commands, to, "an upgrade", force=force))
+        order = Handover(self._commands, to, "an upgrade", force="force" in words)
+        self.machine(words[0]).command(
+            replace(order, even_if_not_ready="even-if-not-ready" in words)
+        )
 
     def drain(self, words: list[str]) -> None:
         self._drain(words, drained=True)
@@ -426,6 +456,10 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.older_lock,
         Script.on,
         Script.clone,
+        Script.twin,
+        Script.reinstall,
+        Script.readiness,
+        Script.make_way,
         Script.handover,
         Script.drain,
         Script.undrain,

@@ -52,7 +52,8 @@ def pool_of(
     members = tuple(Name(f"cm{number}") for number in range(1, size + 1))
     others = tuple(Name(f"w{number}") for number in range(1, witnesses + 1))
     identity = Identity("sim", members, others, arbitration, "NEGOTIATOR")
-    return tuple(Rules(me, identity, **timing) for me in members + others)
+    named = enumerate(members + others, 1)
+    return tuple(Rules(me, identity, machine=f"{number}", **timing) for number, me in named)
 
 
 class World:

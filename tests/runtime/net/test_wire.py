@@ -70,6 +70,11 @@ standings = st.builds(
     hears=st.lists(named, unique=True).map(tuple),
     controllee=controllees,
     replica=replicas,
+    is_unable=st.booleans(),
+    declines=st.booleans(),
+    has_made_way=st.booleans(),
+    twins=st.lists(named, unique=True).map(tuple),
+    faults=st.sampled_from([(), ("two HADs run under one name",)]),
 )
 proofs = st.builds(core.DeathProof, term=number, leader=named, secret=secret)
 ids = st.tuples(st.integers(1, 2**53), st.integers(1, 2**53))
@@ -77,7 +82,9 @@ agreements = st.builds(
     PoolConfig,
     term=st.integers(1, 2**53),
     number=st.integers(1, 2**53),
-    now=st.just(PoolSettings(NAMES[:2], NAMES[2:], (0, 1, 2), Millis(3000))),
+    now=st.just(
+        PoolSettings(NAMES[:2], NAMES[2:], (0, 1, 2), Millis(3000), None, ((NAMES[2], "5e1f"),))
+    ),
     before=st.none() | st.just(PoolSettings(NAMES[1:], (), (1, 2), Millis(1000))),
 )
 FIELDS: dict[str, st.SearchStrategy[typing.Any]] = {
@@ -96,6 +103,7 @@ FIELDS: dict[str, st.SearchStrategy[typing.Any]] = {
     "successor": st.none() | named,
     "version": st.just("0.1.0"),
     "life": st.just("5e1f"),
+    "machine": st.sampled_from(["", "c0ffee"]),
     "identity": st.builds(
         Identity,
         pool=st.just("pool"),
@@ -211,6 +219,8 @@ def changed(**fields: typing.Any) -> pb.Standing:
         ({"offers_config": configured(members=["a:1", "a:1"])}, "config: no list of members"),
         ({"offers_config": configured(seats=[1, 1, 2])}, "config: no list of members"),
         ({"offers_config": configured(seats=[0, 1, 64])}, "config: seats"),
+        ({"offers_config": configured(machines=[{"member": "x:1"}])}, "belongs to no member"),
+        ({"offers_config": configured(machines=[{"machine": "?"}])}, "machine: at most 16"),
         ({"offers_config": configured(lease_ms=0)}, "lease_ms: missing"),
         ({"report": pb.Report(standing=changed(unfit_because="x" * 3000))}, "unfit_because: 3000"),
         ({"vote": pb.Vote(term=2**64 - 1)}, "term: "),

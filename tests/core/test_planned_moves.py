@@ -1,0 +1,204 @@
+"""No planned move goes to a member where it would do harm, and none goes in circles."""
+
+import pytest
+
+from hadelect.core.effects import Answer, Run
+from hadelect.core.events import (
+    Drain,
+    Handover,
+    MakeWay,
+    Persisted,
+    ReadinessChanged,
+    ReplicaChanged,
+    Retry,
+    Shutdown,
+)
+from hadelect.core.frozen import replace
+from hadelect.core.messages import AskHandover, Report, Resign
+from hadelect.core.queries import best_successor, declines, standing_of
+from hadelect.core.resign import handover_warning
+from hadelect.core.vocabulary import Arbitration, CommandKind, Role
+from tests.core import test_replica_gate as gate
+from tests.core.member import (
+    A,
+    B,
+    C,
+    D,
+    Member,
+    ack,
+    leader_of,
+    of,
+    reasons,
+    rules_of,
+    sent,
+    standing,
+)
+from tests.core.test_leader import dead, ended, keep_leading
+from tests.core.test_pool_config import agreed, order
+
+NO_DEVICE = "it has no device for the address"
+UNABLE = {"unready_because": NO_DEVICE, "is_unable": True, "declines": True}
+TWO_HEADS = rules_of(members=(A, B), witnesses=(C,))
+
+
+def answer_to(member, command):
+    return of(member.feed(command), Answer)[0]
+
+
+def beside_an_unable_member():
+    leader = leader_of(TWO_HEADS, B)
+    ack(leader, B, **UNABLE)
+    return leader
+
+
+@pytest.mark.parametrize(
+    "command",
+    [Handover(1, B, "x"), Handover(1, None, "x", force=True), Drain(1, True, "x")],
+    ids=["handover", "force", "drain"],
+)
+def test_a_move_to_an_unable_member_is_refused(command):
+    leader = beside_an_unable_member()
+    answer = answer_to(leader, command)
+    assert not answer.ok
+    assert NO_DEVICE in answer.text
+    assert leader.state.leaving is None
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        Handover(1, B, "x", even_if_not_ready=True),
+        Handover(1, B, "x", force=True, even_if_not_ready=True),
+        Shutdown("SIGTERM"),
+    ],
+    ids=["option", "both options", "SIGTERM"],
+)
+def test_its_own_option_and_sigterm_move_all_the_same(command):
+    leader = beside_an_unable_member()
+    leader.feed(command)
+    assert [word.successor for word in sent(leader.feed(dead(64)), Resign, B)] == [B]
+
+
+def test_a_member_that_is_only_not_ready_gets_a_warning():
+    leader = leader_of(TWO_HEADS, B)
+    assert not handover_warning(leader.rules, leader.state, None)
+    ack(leader, B, unready_because="its collector is empty")
+    assert "its collector is empty" in handover_warning(leader.rules, leader.state, None)
+    assert answer_to(leader, Handover(1, B, "x", dry_run=True)).ok
+
+
+def test_an_unable_member_comes_after_one_that_is_not_ready():
+    leader = leader_of(rules_of(), B, C)
+    ack(leader, B, **UNABLE)
+    ack(leader, C, unready_because="its collector is empty")
+    assert best_successor(leader.rules, leader.state, leader.now) == C
+
+
+def test_no_move_begins_while_the_members_change():
+    leader = agreed(rules_of(), B, C)
+    leader.feed(order(leader, A, C))
+    assert "another command" in answer_to(leader, Handover(2, B, "x")).text
+
+
+# --- The successor reports during the move that it cannot take over ---
+
+
+@pytest.mark.parametrize("says", [UNABLE, {"drained": True}], ids=["unable", "drained"])
+def test_another_successor_is_named(says):
+    leader = leader_of(rules_of(), B, C)
+    leader.feed(Handover(1, B, "x"))
+    assert f"does not wait for {B}" in reasons(ack(leader, B, **says))
+    assert [word.successor for word in sent(leader.feed(dead(64)), Resign, C)] == [C]
+
+
+def test_a_successor_that_falls_silent_has_not_declined():
+    leader = leader_of(rules_of(), B, C)
+    leader.feed(Handover(1, B, "x"))
+    keep_leading(leader, 5000, C)
+    assert leader.state.leaving.successor == B
+
+
+def test_without_another_successor_the_leader_stands_again():
+    leader = leader_of(TWO_HEADS, B)
+    leader.feed(Handover(1, B, "x"))
+    ack(leader, B, **UNABLE)
+    told = leader.feed(dead(64))
+    assert [word.successor for word in sent(told, Resign, B)] == [A]
+    (answer,) = of(told, Answer)
+    assert (answer.ok, answer.unknown) == (False, True)
+    assert NO_DEVICE in answer.text
+    assert leader.role() is Role.ELECTION
+
+
+def test_the_wait_for_the_last_copy_ends_at_once():
+    leader = gate.leaving()
+    assert of(leader.feed(gate.dead(leader)), Run)[0].errand is CommandKind.FLUSH_STATE
+    ack(leader, C, fit=False)
+    ack(leader, B, **UNABLE)
+    assert leader.role() is Role.ELECTION
+
+
+def test_a_member_declines_for_a_full_disk_but_not_for_a_daemon_that_restarts():
+    member = gate.standby(gate.copy_of(5, problem="no room"))
+    assert declines(member.rules, member.state)
+    member.feed(ReplicaChanged(gate.copy_of(5, problem="it does not answer"), silent=True))
+    assert not declines(member.rules, member.state)
+    member.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
+    assert declines(member.rules, member.state)
+
+
+# --- Trouble that shows only on a leader ---
+
+
+def test_a_leader_that_makes_way_is_not_ready_until_its_cooldown_ends():
+    leader = leader_of(TWO_HEADS, B)
+    leader.feed(MakeWay(1, B, NO_DEVICE))
+    assert not answer_to(leader, MakeWay(2, B, NO_DEVICE)).ok
+    leader.feed(dead(64))
+    says = standing_of(leader.rules, leader.state, leader.now)
+    assert NO_DEVICE in says.unready_because
+    assert (says.fit, says.has_made_way) == (True, True)
+    leader.feed(Retry(3, "repaired"))
+    says = standing_of(leader.rules, leader.state, leader.now)
+    assert (says.unready_because, says.has_made_way) == ("", False)
+
+
+@pytest.mark.parametrize(
+    ("to", "says", "refusal"),
+    [
+        (D, {}, "could not lead"),
+        (B, {"unready_because": "cooldown"}, "is not ready either"),
+        (B, {"has_made_way": True}, "had trouble as leader, too"),
+    ],
+)
+def test_a_move_that_would_not_help_is_not_made(to, says, refusal):
+    leader = leader_of(TWO_HEADS, B)
+    leader.state = replace(leader.state, fitness=replace(leader.state.fitness, has_made_way=True))
+    ack(leader, B, **says)
+    assert refusal in answer_to(leader, MakeWay(1, to, NO_DEVICE)).text
+
+
+def test_a_member_in_its_cooldown_stands_only_if_nobody_else_can():
+    member = leader_of(TWO_HEADS, B)
+    member.feed(ended(64, exec_failed=True))
+    member.feed(dead(64))
+    for peer, role in ((B, Role.PASSIVE), (C, Role.ELECTION)):
+        for _ in range(20):
+            member.hear(peer, Report(standing(fit=peer == B)))
+            member.wait(500)
+        assert member.role() is role
+
+
+def test_a_primary_that_keeps_failing_waits():
+    """It forgets its own cooldown when it crashes, so the member that takes over counts."""
+    member = Member(replace(rules_of(B, Arbitration.NONE, (A, B)), use_primary=True))
+    for round_ in range(4):
+        member.follow(A, 64 * (2 * round_ + 1))
+        told = ()
+        while member.role() is not Role.LEADER:
+            told += member.wait(100) + member.feed(Persisted(member.state.record.serial))
+        ack(member, A)
+        member.hear(A, AskHandover(member.state.term, "the primary is back"))
+        assert (member.state.leaving is None) == (round_ == 3)
+        member.feed(dead(member.state.term))
+    assert f"the primary {A} has failed 3 times" in reasons(told)

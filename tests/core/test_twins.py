@@ -1,0 +1,174 @@
+"""Two machines under one name have one vote."""
+
+import pytest
+
+from hadelect.core import twins
+from hadelect.core.effects import Record
+from hadelect.core.events import ForeignControllee, PeerRefused
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Hello, Report
+from hadelect.core.pool_config import rules_in_force, settings_with
+from hadelect.core.queries import standing_of
+from hadelect.core.vocabulary import Arbitration, Hold, Millis
+from tests.core.member import A, B, C, Member, ack, reasons, rules_of, standing
+from tests.core.test_pool_config import agree, agreed, config_of
+
+RULES = replace(rules_of(), machine="a")
+TWO = "two HADs run under one name"
+
+
+def hello(machine, life=""):
+    return Hello(RULES.identity, "1", life or machine, machine=machine)
+
+
+def pool(rules=RULES):
+    peers = rules.peers
+    leader = agreed(rules, *peers)
+    for name, machine in zip(peers, "bc", strict=False):
+        leader.hear(name, replace(hello(machine), identity=rules.identity))
+    return leader
+
+
+def calls(member, machine, name=C, life=""):
+    return member.feed(PeerRefused(name, TWO, hello(machine, life), is_twin=True))
+
+
+def both_run(leader, machine="d", name=C, life=""):
+    """The twin calls, the first machine is heard, and the twin calls again."""
+    calls(leader, machine, name, life)
+    leader.wait(1)
+    ack(leader, name)
+    return calls(leader, machine, name, life)
+
+
+def counted(member):
+    return dict(rules_in_force(member.rules, member.state).machines)
+
+
+def says(member):
+    return standing_of(rules_in_force(member.rules, member.state), member.state, member.now)
+
+
+def pinned():
+    leader = pool()
+    both_run(leader)
+    agree(leader, B, C)
+    return leader
+
+
+def test_the_pool_counts_the_machine_that_the_leader_hears():
+    leader = pool()
+    assert "only the vote of machine c counts" in reasons(both_run(leader))
+    agree(leader, B, C)
+    assert counted(leader) == {C: "c"}
+    rules = rules_in_force(leader.rules, leader.state)
+    assert not twins.objection(rules, C, hello("c"))
+    assert "counts the vote of the other one" in twins.objection(rules, C, hello("d"))
+
+
+def test_the_pool_is_degraded_only_while_the_twin_calls():
+    leader = pinned()
+    assert says(leader).faults == (TWO,)
+    for _ in range(60):
+        leader.wait(500)
+        ack(leader, B)
+        ack(leader, C)
+    assert (says(leader).faults, counted(leader)) == ((), {C: "c"})
+
+
+def test_a_machine_that_reboots_is_no_twin():
+    """It calls before its old stream has ended."""
+    leader = pool()
+    assert not reasons(calls(leader, "c", life="second life"))
+    assert (says(leader).faults, says(leader).twins) == ((), ())
+
+
+def test_two_machines_with_one_id_are_reported_and_cannot_be_told_apart():
+    leader = pool()
+    both_run(leader, "c", life="another")
+    assert (says(leader).faults, leader.state.leading.change) == ((TWO,), None)
+
+
+@pytest.mark.parametrize(("name", "machine"), [(C, "c"), (A, "a")])
+def test_the_report_of_another_member_is_enough(name, machine):
+    leader = pool()
+    ack(leader, B, twins=(name,))
+    agree(leader, B, C)
+    assert counted(leader) == {name: machine}
+
+
+def only_the_twin_calls(leader, **b_says):
+    for _ in range(16):
+        leader.wait(500)
+        ack(leader, B, **b_says)
+        calls(leader, "d")
+        if leader.state.leading.change:
+            return
+
+
+def test_the_twin_counts_when_nobody_hears_the_first_machine():
+    """In between neither of them counts, so the other voters must agree without that name."""
+    leader = pinned()
+    only_the_twin_calls(leader, hears=(A,))
+    offered = leader.state.leading.offer.config
+    assert twins.counted_machines(RULES, offered) == ((C, twins.NEITHER),)
+    agree(leader, B)
+    assert counted(leader) == {C: "d"}
+
+
+def test_the_first_machine_stays_while_any_member_hears_it():
+    leader = pinned()
+    only_the_twin_calls(leader, hears=(A, C))
+    assert leader.state.leading.change is None
+
+
+def test_a_silent_machine_stays_counted_while_no_other_one_calls():
+    leader = pinned()
+    for _ in range(60):
+        leader.wait(500)
+        ack(leader, B, hears=(A,))
+    assert counted(leader) == {C: "c"}
+
+
+def test_what_the_other_machine_says_is_not_heard():
+    """Its stream began before this member learned of the choice."""
+    leader = pinned()
+    leader.hear(C, hello("d"))
+    leader.hear(C, Report(standing(drained=True)))
+    assert not leader.state.peer(C).standing.drained
+
+
+@pytest.mark.parametrize(
+    ("rules", "name"),
+    [(rules_of(arbitration=Arbitration.NONE), C), (rules_of(members=(A, B)), B)],
+    ids=["mode none", "two voters"],
+)
+def test_nothing_is_stored_where_a_twin_cannot_make_a_second_majority(rules, name):
+    leader = pool(rules)
+    both_run(leader, name=name)
+    assert (says(leader).faults, leader.state.leading.change) == ((TWO,), None)
+
+
+def test_nothing_is_stored_while_a_member_runs_an_earlier_release():
+    leader = pool()
+    leader.hear(B, hello("", life="old"))
+    both_run(leader)
+    assert leader.state.leading.change is None
+
+
+def test_the_choice_ends_with_the_membership():
+    config = pinned().state.record.config
+    assert settings_with(config, (C, B, A), (), Millis(3000)).machines == ((C, "c"),)
+    assert settings_with(config, (A, C), (), Millis(3000)).machines == ()
+
+
+def test_the_holder_of_a_pause_is_never_refused():
+    config = config_of(A, B, C)
+    now = replace(config.now, machines=((A, "x"),), hold=Hold(A, True, "maintenance", 0, 0))
+    assert counted(Member(RULES, Record(config=replace(config, now=now)))) == {}
+
+
+def test_a_witness_reports_a_scheduler_that_it_finds():
+    witness = Member(rules_of(C, members=(A, B), witnesses=(C,)))
+    witness.feed(ForeignControllee("slurmctld runs as pid 7"))
+    assert says(witness).faults == (f"on {C}: slurmctld runs as pid 7",)

@@ -1,0 +1,42 @@
+"""A failed handshake does not mean that the peer is dead."""
+
+import pytest
+
+from hadelect.core.effects import Record
+from hadelect.core.events import HandshakeFailed
+from hadelect.core.messages import Report
+from hadelect.core.queries import unverified_peer
+from hadelect.core.vocabulary import Arbitration, Role
+from tests.core.member import A, B, C, D, Member, reasons, rules_of, standing
+from tests.core.test_pool_config import config_of
+
+FAILED = HandshakeFailed(B, "a hadelect of another authority answers")
+NONE = rules_of(arbitration=Arbitration.NONE)
+
+
+def test_a_new_member_does_not_lead_while_another_pool_answers():
+    member, told = Member(NONE, found=None), ()
+    for _ in range(40):
+        told += member.feed(FAILED) + member.wait(500)
+    assert member.role() is Role.PASSIVE
+    assert reasons(told).count("hadelect init --force --from") == 1
+    assert "no leader is known" in reasons(member.wait(30_000)), "nobody answers there any more"
+
+
+def test_a_verified_majority_is_enough():
+    member = Member(NONE, found=None)
+    member.feed(FAILED)
+    assert unverified_peer(NONE, member.state)
+    member.hear(C, Report(standing()))
+    assert not unverified_peer(NONE, member.state)
+
+
+@pytest.mark.parametrize(
+    ("rules", "found", "peer"),
+    [(NONE, Record(config=config_of(A, B, C)), B), (rules_of(), None, B), (NONE, None, D)],
+    ids=["it was part of the pool", "votes decide", "no peer"],
+)
+def test_other_members_are_not_stopped(rules, found, peer):
+    member = Member(rules, found)
+    assert not reasons(member.feed(HandshakeFailed(peer, FAILED.because)))
+    assert not unverified_peer(rules, member.state)
