@@ -31,6 +31,13 @@ NEGOTIATOR_PROBE = ErrandSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR
 NEGOTIATOR_CHECKS = CheckSpec(interval=10, failures=3)
 
 
+def scheduler_argv(settings: Settings) -> tuple[str, ...]:
+    """Return the scheduler's program and arguments, or nothing if another manager runs it."""
+    name = settings.controllee
+    program = "" if is_external(settings) else settings.text(name)
+    return (program, *settings.arguments(f"{name}_ARGS")) if program else ()
+
+
 def errands_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ErrandSpec], ...]:
     """The commands that this member may run, by the values of core.vocabulary.CommandKind."""
     probe = f"{settings.controllee}_CHECK"

@@ -154,7 +154,7 @@ def load_lease(path: Path | None, sets: Sequence[str]) -> float:
 
 def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
     """Return how the files now say that the scheduler is run. Raises ConfigError."""
-    return _read(path, sets, lambda settings: _controllee(settings, leads=True))
+    return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
 
 
 def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
@@ -331,7 +331,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         restart_limit=settings.count("HAD_RESTART_LIMIT"),
         restart_window=settings.seconds("HAD_RESTART_WINDOW"),
         unfit_cooldown=settings.seconds("HAD_UNFIT_COOLDOWN"),
-        controllee=_controllee(settings, leads=me not in witnesses),
+        controllee=controllee_of(settings, leads=me not in witnesses),
         fence_tree=settings.word("HAD_FENCE_TREE"),
         allow_unfenced=settings.boolean("HAD_ALLOW_UNFENCED"),
         state_dir=state_dir,
@@ -352,18 +352,18 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),
+        witnessed_argv=commands.scheduler_argv(settings) if me in witnesses else (),
         values=settings.in_force(),
         digest=_digest(settings),
     )
 
 
-def _controllee(settings: Settings, *, leads: bool) -> ControlleeSpec:
+def controllee_of(settings: Settings, *, leads: bool) -> ControlleeSpec:
     name = settings.controllee
     outside = commands.external_of(settings)
-    program = "" if outside else settings.text(name)
     return ControlleeSpec(
         name=name,
-        argv=(program, *settings.arguments(f"{name}_ARGS")) if program and leads else (),
+        argv=commands.scheduler_argv(settings) if leads else (),
         environment=settings.environment(f"{name}_ENVIRONMENT"),
         user=settings.text(f"{name}_USER"),
         stop_signal=settings.signal(f"{name}_STOP_SIGNAL"),

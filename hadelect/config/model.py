@@ -158,6 +158,9 @@ class Config:
     service_address: ServiceAddress | None = None
     replication: ReplicationSpec | None = None  # None = no state is replicated to this member.
     max_lag: float = 300.0  # REPLICATION_MAX_LAG, by which a witness judges the others' copies.
+    # On a witness, this is the scheduler's command. The witness looks for such a process and never
+    # starts one, so the command is not checked, and its program may be missing.
+    witnessed_argv: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     values: tuple[tuple[str, str], ...] = ()  # Every variable, with its text in force.
     digest: str = ""  # Of all values that should be equal on all members.

@@ -44,7 +44,7 @@ def runs_a_program_to_know(scheduler: ControlleeSpec) -> bool:
 def discarding_option(scheduler: ControlleeSpec) -> str:
     """Return the option that makes the scheduler start without its state, or "" if it has none."""
     is_slurm = _program(scheduler) == "slurmctld"
-    options = [letter for letter, _ in _slurmctld_options(scheduler.argv)] if is_slurm else []
+    options = [letter for letter, _ in slurmctld_options(scheduler.argv)] if is_slurm else []
     recovery = [letter for letter in options if letter in "crR"]  # The last one counts.
     return "-c" if recovery[-1:] == ["c"] else ""
 
@@ -141,7 +141,7 @@ def slurmd_spool_in(settings: Mapping[str, str]) -> Path | None:
     return Path(text) if _is_path(text) else None
 
 
-def _slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
+def slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield the letter and the value of each short option, as in `-c`, `-f FILE` or `-DfFILE`."""
     words = iter(argv[1:])
     for word in words:
@@ -152,7 +152,7 @@ def _slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def _slurm_conf(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
-    named = dict(_slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
+    named = dict(slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
     if named:
         return Path(named)
     found = [conf for conf in PACKAGED_CONFS if os.path.lexists(conf)]

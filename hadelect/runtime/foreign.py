@@ -6,17 +6,25 @@ by its own service, and condor_had at a peer's address.
    is in a cgroup of ours. This includes other members on this machine, and leftovers.
 3. A program that runs all kinds of things (a shell, Python, `sleep`) counts only with the same
    arguments. A script counts by its own path.
+4. A process counts only if it belongs to root or to the scheduler's user, and if it may use this
+   pool's configuration or state (config/scheduler_instance.py).
+5. A witness looks, too. It may be the former head node, whose old service is still enabled.
 """
 
 import asyncio
+import contextlib
+import functools
 import os
 import re
 import shutil
 import struct
 from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 
-from hadelect.config.model import Config
+from hadelect.config.model import Config, ControlleeSpec
+from hadelect.config.scheduler_instance import PoolScheduler, Process
 from hadelect.core.events import ForeignControllee
+from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Name
 from hadelect.runtime.clock import boottime_ms
@@ -30,44 +38,98 @@ GENERAL = re.compile(
 )
 
 
-def find_foreign(argv: Sequence[str], supervisor: int) -> tuple[int, int]:
-    """The oldest foreign process that runs this program: when it started (in ticks since boot) and
-    its pid; (0, 0) if there is none. `supervisor`: the pid of our own one.
+def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -> tuple[int, int]:
+    """Return when the oldest foreign scheduler started (in ticks since boot), and its pid.
+
+    The answer is (0, 0) if there is none. `state` is STATE_FILE, and `supervisor` is the pid of our
+    own supervisor.
     """
-    if not argv:
+    if not spec.argv or not spec.argv[0].startswith("/"):  # A witness may have any text there.
         return 0, 0
-    program = Program(argv)
+    program = Program(PoolScheduler(spec, state))
     found = [
         (start_time(int(name)), int(name))
         for name in os.listdir("/proc")
-        if name.isdecimal() and program.runs_in(name) and not is_ours(name, supervisor)
+        if name.isdecimal() and program.is_foreign_in(name, supervisor)
     ]
     return min((one for one in found if one[0]), default=(0, 0))
 
 
 class Program:
-    """Recognises processes that run the scheduler's program."""
+    """Recognises processes that run this pool's scheduler. It serves for one look at /proc."""
 
-    def __init__(self, argv: Sequence[str]) -> None:
-        self._words = [os.fsencode(word) for word in argv]
-        path = os.path.realpath(argv[0])
-        self._script = {self._words[0], os.fsencode(path)}
-        self._interpreter = interpreter_of(path)
-        self._file = self._interpreter or path
-        self._is_general = GENERAL.fullmatch(os.path.basename(path)) is not None
+    def __init__(self, scheduler: PoolScheduler) -> None:
+        self._scheduler = scheduler
+        self._path = os.path.realpath(shutil.which(scheduler.argv[0]) or scheduler.argv[0])
+        self._names = {scheduler.name, os.path.basename(self._path)}
+        self._interpreter = interpreter_of(self._path)
+        self._is_general = GENERAL.fullmatch(os.path.basename(self._path)) is not None
 
-    def runs_in(self, pid: str) -> bool:
+    def is_foreign_in(self, pid: str, supervisor: int) -> bool:
+        """The owner is checked before any path is followed that the process names."""
         try:
-            if os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)") != self._file:
+            if not self._has_command(pid) or is_ours(pid, supervisor):
                 return False
-            if not (self._interpreter or self._is_general):
-                return True
-            words = _read(pid, "cmdline").split(b"\0")[:-1]
+            owners = _owners(pid)
+            if 0 not in owners and owners.isdisjoint(self._users):
+                return False
+            process = _process(pid)
         except OSError:  # It has ended, is a kernel thread, or we may not see it.
             return False
-        if self._interpreter:  # The kernel puts it, and perhaps one option, before the script.
-            return not self._script.isdisjoint(words[1:3])
-        return words[1:] == self._words[1:]
+        if self._interpreter and not self._has_script(process):
+            return False
+        return self._scheduler.is_run_by(process)
+
+    @functools.cached_property
+    def _users(self) -> set[int]:
+        return self._scheduler.users()
+
+    def _has_command(self, pid: str) -> bool:
+        """Of a script, this compares only the file's name. Raises OSError."""
+        running = os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)")
+        if running != (self._interpreter or self._path):
+            return False
+        if self._interpreter:
+            return bool(self._scripts_in(_words(pid, "cmdline")))
+        return not self._is_general or _words(pid, "cmdline")[1:] == self._scheduler.argv[1:]
+
+    def _scripts_in(self, argv: Sequence[str]) -> list[str]:
+        """The kernel puts the interpreter, and perhaps one option, before the script."""
+        return [word for word in argv[1:3] if os.path.basename(word) in self._names]
+
+    def _has_script(self, process: Process) -> bool:
+        """A shell keeps its script open, which still tells after the script has used `cd`."""
+        named = (
+            os.path.realpath(directory / word)
+            for word in self._scripts_in(process.argv)
+            for directory in process.directories
+        )
+        return Path(self._path) in process.open_files or self._path in named
+
+
+def _owners(pid: str) -> set[int]:
+    """Return its real and its effective user. HTCondor's daemons change only the second one."""
+    line = _read(pid, "status").partition(b"\nUid:")[2]
+    return set(map(int, line.split()[:2]))
+
+
+def _process(pid: str) -> Process:
+    """Raises OSError."""
+    pairs = (word.partition("=") for word in _words(pid, "environ"))
+    environ = {name: value for name, _, value in pairs}
+    # PWD is the directory of the shell in which it was typed. A daemon leaves that directory.
+    directories = (os.readlink(f"/proc/{pid}/cwd"), environ.get("PWD", ""))
+    files = []
+    for number in os.listdir(f"/proc/{pid}/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            files.append(Path(os.readlink(f"/proc/{pid}/fd/{number}")))
+    return Process(
+        _words(pid, "cmdline"), environ, tuple(map(Path, filter(None, directories))), tuple(files)
+    )
+
+
+def _words(pid: str, name: str) -> tuple[str, ...]:
+    return tuple(map(os.fsdecode, _read(pid, name).split(b"\0")[:-1]))
 
 
 def interpreter_of(path: str) -> str:
@@ -137,8 +199,9 @@ class ForeignWatch:
             return
         self._looks = True
         config, supervisor = self._config(), os.getppid()
-        argv = () if config.witness else config.controllee.argv
-        look = in_a_daemon_thread("foreign", lambda: find_foreign(argv, supervisor))
+        spec = _scheduler_of(config)
+        state = config.replication.roots if config.replication else config.state_files
+        look = in_a_daemon_thread("foreign", lambda: find_foreign(spec, state, supervisor))
         look.add_done_callback(self._on_looked)
 
     def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
@@ -155,11 +218,17 @@ class ForeignWatch:
 
     def _in_words(self, pid: int) -> str:
         config = self._config()
-        name = config.controllee.argv[0].rpartition("/")[2]
+        spec = _scheduler_of(config)  # A reload may have removed the program since the look.
+        name = PoolScheduler(spec, ()).name if spec.argv else spec.name
         return (
             f"{name} runs on {config.me.name} with pid {pid}, and hadelect did not start it:"
             " stop it, and disable its own service"
         )
+
+
+def _scheduler_of(config: Config) -> ControlleeSpec:
+    spec = config.controllee
+    return replace(spec, argv=config.witnessed_argv) if config.witness else spec
 
 
 # --- HTCondor's own HAD at a member's address ---

@@ -6,7 +6,8 @@ from typing import Self
 
 from hadelect.config import values
 from hadelect.config.errors import Refused
-from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.load import controllee_of
+from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
 from hadelect.config.own_entry import this_host
 from hadelect.config.parser import Language, Macros
 from hadelect.config.schema import builtins
@@ -32,6 +33,7 @@ class Pool:
     address: ServiceAddress | None
     state: tuple[Path, ...]
     replicates: bool
+    controllee: ControlleeSpec
 
     @property
     def voters(self) -> tuple[Address, ...]:
@@ -42,7 +44,8 @@ class Pool:
         replicates = settings.boolean("HAD_USE_REPLICATION")
         state = settings.paths("STATE_FILE") if replicates or settings.is_set("STATE_FILE") else ()
         lists = (settings.members("HAD_LIST"), settings.members("HAD_WITNESS_LIST"))
-        return cls(*lists, service_address_of(settings), state, replicates)
+        controllee = controllee_of(settings, leads=True)
+        return cls(*lists, service_address_of(settings), state, replicates, controllee)
 
 
 def settings_in(text: str, path: Path) -> Settings:

@@ -53,7 +53,7 @@ def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Scheduler) -
     start = (f"{START} {'hadelect-replication ' * pool.replicates}hadelect-had",)
     if purpose is not Purpose.FOUNDER:
         return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), DRILL]
-    steps += [_adoption(me, scheduler)] if pool.replicates else []
+    steps += [_adoption(me, pool)] if pool.replicates else []
     steps += [Step("Only then, on every member:", start)]
     steps += [START_WITNESS] if pool.witnesses else []
     return [*steps, DRILL]
@@ -65,9 +65,9 @@ def _mounts(pool: Pool) -> list[Step]:
     return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
 
 
-def _adoption(me: Address, scheduler: Scheduler) -> Step:
+def _adoption(me: Address, pool: Pool) -> Step:
     where = "On the member where the scheduler ran last, if it ever ran,"
-    if find_foreign([scheduler.program], supervisor=0)[1]:
+    if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
         where = f"On {me.host}, where the scheduler runs now,"
     adopt = (f"{START} hadelect-replication", "hadelect state adopt --reason migration")
     return Step(f"{where} make its files the pool's state once it has stopped:", adopt)
