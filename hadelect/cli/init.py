@@ -82,7 +82,7 @@ def init(
     Run it with options on one head node. That writes one file for each other machine; there, run
     `hadelect init --from FILE`. It reads the scheduler's own configuration and never changes it.
     It ends with `hadelect check config` and the next steps. On a terminal it asks for what is
-    missing.
+    missing. It refuses to found a pool if a hadelect of another authority answers at a member.
 
     Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
     """

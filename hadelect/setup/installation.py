@@ -8,6 +8,7 @@ from hadelect.config.errors import Refused
 from hadelect.config.model import Address, TlsSpec
 from hadelect.config.mounts import file_system_of
 from hadelect.config.state_faults import files_of_others
+from hadelect.runtime.net.knock import Found
 from hadelect.setup import SetupError, steps
 from hadelect.setup.certificates import Authority, Identity
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
@@ -15,15 +16,22 @@ from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
 from hadelect.setup.parcel import Parcel, Purpose
 from hadelect.setup.pool import Pool, Step, settings_in
+from hadelect.setup.running import Running, look_around
 from hadelect.setup.schedulers import Scheduler, scheduler_in
 
 
 @dataclass(slots=True)
 class Installation:
     files: list[File]
-    steps: list[Step] = field(default_factory=list)
+    next_steps: list[Step] = field(default_factory=list)
     member: Address | None = None  # None on a client.
     tls: TlsSpec | None = None  # This is where a member's certificate files are written.
+    running: Running = field(default_factory=Running)
+
+    @property
+    def steps(self) -> list[Step]:
+        """Members that cannot work with the new files stop before anything else is done."""
+        return [*steps.stop(self.running), *self.next_steps]
 
     @property
     def conf(self) -> File:
@@ -37,6 +45,8 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     me = own_entry_among(pool.members)
     identity = _kept_identity(layout, me.host) or issuer.issue(me.host)
     own = other_machine(Parcel(me.host, Purpose.FOUNDER, conf, identity), layout, units)
+    if issuer.is_new or not own.running.has_run_here:
+        _require_no_other_pool(own.running)
     change = own.conf.change
     waiting = []
     for host in (entry.host for entry in pool.voters if entry != me):
@@ -49,8 +59,30 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
     if waiting:
         force = " --force" * (change is Change.REPLACED)
-        own.steps.insert(0, steps.carry(layout, waiting, f"hadelect init{force} --from"))
+        own.next_steps.insert(0, steps.carry(layout, waiting, f"hadelect init{force} --from"))
     return own
+
+
+def _require_no_other_pool(running: Running) -> None:
+    """Refuse to found a pool beside one that runs. Raises SetupError.
+
+    On a running member of a pool without TLS, `init` founds nothing: it adds TLS.
+    """
+    for daemon in running.conflicting:
+        if daemon.found is Found.OTHER_AUTHORITY:
+            join = (
+                "run `hadelect certs issue` with this machine's name where the first init ran, and"
+                " `hadelect init --from FILE` here"
+            )
+        elif daemon.found is Found.WITHOUT_TLS and running.here is None:
+            join = "copy hadelect.conf from one of its members"
+        else:
+            continue
+        raise SetupError(
+            f"a hadelect answers at {daemon.name} and {daemon.conflict}; a new pool would start a"
+            f" second scheduler beside it. To join its pool, {join}. To replace its pool, first run"
+            " `systemctl stop hadelect-had` on all of its members"
+        )
 
 
 class Issuer:
@@ -83,7 +115,7 @@ class Issuer:
 
 
 def _kept_identity(layout: Layout, host: str) -> Identity | None:
-    """That of an earlier run."""
+    """Return the certificate that an earlier `init` wrote, if it still fits this host."""
     paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
     identity = Identity(*(content_of(path) or b"" for path in paths))
     return identity if identity.is_whole_for(host) else None
@@ -121,10 +153,11 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
         next_steps = steps.of_member(me, parcel.purpose, pool, scheduler)
-    if steps.runs_already(settings):
+    running = look_around(parcel.conf, layout.conf, me, parcel.identity)
+    if running.here is not None:
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
-        next_steps = [steps.RESTART] if is_changed else []
-    return Installation(files, next_steps, me, tls)
+        next_steps = steps.of_running(me, pool, running, is_changed=is_changed)
+    return Installation(files, next_steps, me, tls, running)
 
 
 def _require_own_disk(pool: Pool) -> None:

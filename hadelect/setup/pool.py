@@ -1,5 +1,6 @@
 """A pool as `hadelect init` sees it, and how it is read from the text of a hadelect.conf."""
 
+import contextlib
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -50,11 +51,24 @@ class Pool:
 
 def settings_in(text: str, path: Path) -> Settings:
     """As if the text were in that file."""
+    return Settings(_language_of(text, path))
+
+
+def settings_with_config_d(text: str, path: Path) -> Settings:
+    """Return what a daemon would read if the text were in that file."""
+    language = _language_of(text, path)
+    for file in sorted(path.parent.glob("config.d/[!.]*.conf")):
+        with contextlib.suppress(OSError, ValueError):  # `check config` reports such a file.
+            language.read(file)
+    return Settings(language)
+
+
+def _language_of(text: str, path: Path) -> Language:
     host = this_host()
     known = builtins(host.name, host.addresses) | {"config_root": str(path.parent)}
     language = Language(Macros({}, known))
     language.read_lines(text, path)
-    return Settings(language)
+    return language
 
 
 def entry_of(text: str, port: int = HAD_PORT) -> Address:

@@ -1,16 +1,13 @@
 """What the administrator does after `hadelect init`, in order."""
 
-import socket
-
-from hadelect.config.checks import LONGEST_SOCKET_PATH
 from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
-from hadelect.config.values import Settings
 from hadelect.runtime.foreign import find_foreign
 from hadelect.setup.layout import Layout
 from hadelect.setup.parcel import Purpose
 from hadelect.setup.pool import Pool, Step
+from hadelect.setup.running import Running
 from hadelect.setup.schedulers import Scheduler
 
 START = "systemctl enable --now"
@@ -26,6 +23,15 @@ RESTART = Step(
         "systemctl start hadelect-had",
     ),
 )
+SWITCH_REPLICATION = Step(
+    "This pool runs, and the new files switch replication on or off. A restart alone may start the"
+    ' scheduler on an old state. Follow "Setting it up" in docs/admin/replication.md.'
+)
+END_REPLICATION = Step(
+    "Nothing is replicated any more. Copy the last leader's state to where all members will read"
+    " it. Then, on every member:",
+    ("systemctl disable hadelect-replication",),
+)
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
@@ -37,11 +43,45 @@ def carry(layout: Layout, hosts: list[str], command: str) -> Step:
     return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
 
 
-def runs_already(settings: Settings) -> bool:
-    path = str(settings.path("HAD_CONTROL_SOCKET"))[:LONGEST_SOCKET_PATH]
-    with socket.socket(socket.AF_UNIX) as link:
-        link.settimeout(1)
-        return link.connect_ex(path) == 0
+def stop(running: Running) -> list[Step]:
+    """Return the step that stops the daemons which cannot work with the new files, if any run.
+
+    If other members run with these files already, those may go on.
+    """
+    conflicting = running.conflicting
+    if not conflicting:
+        return []
+    names = ", ".join(daemon.name for daemon in conflicting)
+    where = "Stop the whole pool: the leader, then each next leader, then the rest"
+    if len(conflicting) < len(running.daemons):
+        where = f"Stop hadelect on {names}"
+    text = (
+        f"{conflicting[0].name} {conflicting[0].conflict}. If it goes on beside a member with the"
+        f" new files, two schedulers may run. {where}:"
+    )
+    return [Step(text, ("systemctl stop hadelect-had", "systemctl stop hadelect-replication"))]
+
+
+def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
+    """Return how the new files come into force on a machine whose member runs."""
+    is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
+    if not running.conflicting:
+        restart = [RESTART] if is_changed else []
+        return [SWITCH_REPLICATION] if is_switched else restart
+    steps = []
+    if pool.replicates and not any(daemon.replicates for daemon in running.daemons):
+        steps += [] if me in pool.witnesses else [_adoption(me, pool)]
+    elif is_switched:
+        steps += [*_mounts(pool), END_REPLICATION]
+    text = "Only when all of them have stopped and have their new files, on every member:"
+    steps += [Step(text, _start(pool))]
+    steps += [START_WITNESS] if pool.witnesses else []
+    steps += [RESTART] if is_changed and running.here not in running.conflicting else []
+    return [*steps, ASK]
+
+
+def _start(pool: Pool) -> tuple[str, ...]:
+    return (f"{START} {'hadelect-replication ' * pool.replicates}hadelect-had",)
 
 
 def of_witness(me: Address, purpose: Purpose) -> list[Step]:
@@ -50,7 +90,7 @@ def of_witness(me: Address, purpose: Purpose) -> list[Step]:
 
 def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Scheduler) -> list[Step]:
     steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
-    start = (f"{START} {'hadelect-replication ' * pool.replicates}hadelect-had",)
+    start = _start(pool)
     if purpose is not Purpose.FOUNDER:
         return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), DRILL]
     steps += [_adoption(me, pool)] if pool.replicates else []

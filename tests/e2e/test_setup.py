@@ -1,5 +1,7 @@
 """From `hadelect init` to a proven pool with TLS, and what `hadelect certs` does to it later."""
 
+import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -12,9 +14,9 @@ Build = Callable[[Pool], Lab]
 EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
 
 
-def init(host: Host, *words: object) -> str:
+def init(host: Host, *words: object, code: int = 0) -> str:
     host.config = host.home / "etc/hadelect/hadelect.conf"
-    (host.config.parent / "config.d").mkdir(parents=True)
+    (host.config.parent / "config.d").mkdir(parents=True, exist_ok=True)
     (host.config.parent / "config.d/lab.conf").write_text(f"HAD_STATE_DIR = {host.home}/state")
     command = [sys.executable, "-P", "-c", CONSOLE_SCRIPT, "init", "--root", host.home, *words]
     done = subprocess.run(
@@ -24,8 +26,8 @@ def init(host: Host, *words: object) -> str:
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout + done.stderr
 
 
 def carried(first: Host, host: Host) -> str:
@@ -66,4 +68,44 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
     typed(first, "member", "add", newcomer.name)
     status_ok(lab.hosts)
     assert lab.ran().pid == before.pid
+    lab.never_two()
+
+
+def options(lab: Lab) -> tuple[str, ...]:
+    scheduler = f"{sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain"
+    return ("--scheduler", scheduler, "--members", f"{lab[0].address},{lab[1].address}")
+
+
+def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
+    """The second head is stopped as soon as the first one runs, and is told how to join."""
+    lab = build(Pool("none", hosts=2, preset=""))
+    first, second = lab.hosts
+    for host in lab.hosts:
+        init(host, *options(lab))
+    lab.start(first)
+    until(first.status, STARTS, first.tail)
+    assert "another authority" in init(second, *options(lab), code=1)
+    shutil.rmtree(second.home / "etc")
+    assert "hadelect init --from" in init(second, *options(lab), "--force", code=1)
+    assert not second.config.exists()
+    assert "systemctl stop" not in init(second, "--from", carried(first, second))
+    lab.start(second)
+    lab.settled()
+    lab.never_two()
+
+
+def test_a_running_pool_gets_tls(build: Build) -> None:
+    """Each machine's first step is to stop the whole pool. A new head must not add TLS alone."""
+    lab = build(Pool("none", hosts=2))
+    first, second = lab.hosts
+    lab.start(first)
+    until(first.status, STARTS, first.tail)
+    by_hand = second.config
+    assert "copy hadelect.conf" in init(second, *options(lab), code=1)
+    second.config = by_hand
+    lab.start(second)
+    lab.settled()
+    for printed in (init(first, *options(lab)), init(second, "--from", carried(first, second))):
+        assert re.search(r"^1\. .* runs without TLS.* Stop the whole pool", printed, re.MULTILINE)
+        assert "one machine at a time" not in printed
     lab.never_two()

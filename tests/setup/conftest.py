@@ -2,6 +2,7 @@
 
 import io
 import json
+import socket
 from pathlib import Path
 
 import pytest
@@ -43,6 +44,20 @@ class Machine:
     def files(self) -> dict[Path, tuple[bytes, int]]:
         found = (path for path in self.root.rglob("*") if path.is_file())
         return {path: (path.read_bytes(), path.stat().st_ino) for path in found}
+
+
+@pytest.fixture(autouse=True)
+def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
+    """`init` knocks at every member. Only what a test has started and put in here is reached."""
+    allowed, connect = set(), socket.create_connection
+
+    def only_allowed(address: tuple[str, int], *more: object) -> socket.socket:
+        if address not in allowed:
+            raise ConnectionRefusedError
+        return connect(address, *more)
+
+    monkeypatch.setattr(socket, "create_connection", only_allowed)
+    return allowed
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 import errno
 import json
 import os
-import socket
 import stat
 from pathlib import Path
 
@@ -101,27 +100,6 @@ def test_the_authority_is_never_replaced(machine: Machine):
     assert not machine.report(*PROGRAM, *MEMBERS)["changed"]
     assert "bring that key" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
     assert machine.files() == before
-
-
-def test_beside_a_running_member_no_first_start_is_advised(machine: Machine, tmp_path: Path):
-    options = (
-        *PROGRAM,
-        *MEMBERS,
-        "--state",
-        "/tmp/jobs",
-        "--set",
-        f"HAD_CONTROL_SOCKET={tmp_path}/s",
-    )
-    with socket.socket(socket.AF_UNIX) as member:
-        member.bind(f"{tmp_path}/s")
-        member.listen()
-        printed = machine.init(*options).stdout
-    assert [line.strip() for line in printed.splitlines() if "systemctl" in line] == [
-        "systemctl stop hadelect-had",
-        "systemctl try-restart hadelect-replication",
-        "systemctl start hadelect-had",
-    ]
-    assert "adopt" not in printed
 
 
 @pytest.mark.parametrize("is_first", [True, False])

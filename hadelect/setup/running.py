@@ -1,0 +1,151 @@
+"""Finds the members that run already, and whether they can work with the files that `init` writes.
+
+The running daemons are asked. Their files prove nothing: an earlier `init` may have replaced them.
+A member that does not answer is not known, and never keeps `init` from writing.
+"""
+
+import os
+import socket
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config import own_entry, values
+from hadelect.config.checks import LONGEST_SOCKET_PATH
+from hadelect.config.errors import Refused, printable
+from hadelect.config.model import Address
+from hadelect.config.shared_place import unmounted
+from hadelect.config.values import Settings
+from hadelect.runtime.net.knock import Found, InForce, ask_at, ask_with_tls, knock
+from hadelect.runtime.net.tls import KeyPair
+from hadelect.runtime.net.transport import Endpoint
+from hadelect.setup.certificates import Identity
+from hadelect.setup.files import content_of
+from hadelect.setup.pool import Pool, settings_with_config_d
+
+KNOCK_SECONDS = 1.5  # A machine that is off delays `init` by this time.
+ANSWER_SECONDS = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Daemon:
+    """A HAD that runs."""
+
+    name: str
+    found: Found  # This is NOBODY if only its control socket answers.
+    conflict: str  # Why it cannot run beside a member with the new files; "" if it can.
+    replicates: bool | None = None  # This is None if it has not said so, or is a witness.
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """What runs on the machines of a pool."""
+
+    daemons: tuple[Daemon, ...] = ()
+    here: Daemon | None = None  # This is the one of `daemons` that runs on this machine.
+    has_run_here: bool = False
+
+    @property
+    def conflicting(self) -> list[Daemon]:
+        return [daemon for daemon in self.daemons if daemon.conflict]
+
+
+def look_around(conf: str, path: Path, me: Address, identity: Identity) -> Running:
+    """Ask all members at once. `conf` is the text that goes to `path`. Raises SetupError."""
+    new = settings_with_config_d(conf, path)
+    old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
+    sockets = [str(one.path("HAD_CONTROL_SOCKET")) for one in (old, new) if one.is_set("HAD_LIST")]
+    control = next(filter(_listens, sockets), "")
+    pool = Pool.of(new)
+    lock = _new_lock(old, new) if control and me in pool.members else None
+    voters, visitor = pool.voters, Visitor(new, identity, lock)
+    addresses = own_entry.resolve_within_limit({entry.host for entry in voters})
+    places = [(entry, sorted(addresses.get(entry.host, ()))) for entry in voters]
+    with ThreadPoolExecutor(len(places)) as threads:
+        visited = threads.map(lambda place: visitor.at_port(*place), places)
+        daemons = {daemon.name: daemon for daemon in visited if daemon}
+    if control and me.name not in daemons:
+        daemons[me.name] = visitor.at_socket(me, control)
+    return Running(tuple(daemons.values()), daemons.get(me.name), old.has_run() or new.has_run())
+
+
+def _new_lock(old: Settings, new: Settings) -> Path | None:
+    """Return HAD_LOCK_FILE if this machine's daemon is not using this lock.
+
+    No daemon says which lock it uses, but a lock that does not exist is not in use.
+    """
+    lock = new.path("HAD_LOCK_FILE")
+    if lock is None or unmounted(lock):
+        return None
+    exists = os.path.isdir(f"{lock}.d")  # noqa: PTH112 - it never raises
+    return None if exists and old.path("HAD_LOCK_FILE") in {None, lock} else lock
+
+
+def _listens(path: str) -> bool:
+    with socket.socket(socket.AF_UNIX) as link:
+        link.settimeout(1)
+        return link.connect_ex(path[:LONGEST_SOCKET_PATH]) == 0
+
+
+class Visitor:
+    """Calls on a member as one with the new files would."""
+
+    def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
+        """This reads all that it needs of `settings`, because threads will share the visitor."""
+        has_tls = bool(settings.text("HAD_TLS_CA"))
+        self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
+        self._witnesses = settings.members("HAD_WITNESS_LIST")
+        self._pool, self._controllee = settings.text("HAD_POOL"), settings.controllee
+        self._mode = settings.word("HAD_ARBITRATION")
+        self._new_lock = new_lock
+
+    def at_port(self, entry: Address, addresses: Sequence[str]) -> Daemon | None:
+        """Return the daemon at the first of these addresses that has one."""
+        for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
+            found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
+            if found is Found.WITHOUT_TLS and not self._pair:
+                return self._judged(entry, found, ask_at(endpoint.target, ANSWER_SECONDS))
+            if found is Found.OUR_AUTHORITY and self._pair:
+                says = ask_with_tls(endpoint, entry.host, self._pair, ANSWER_SECONDS)
+                return self._judged(entry, found, says)
+            if found is not Found.NOBODY:
+                return Daemon(entry.name, found, self._other_tls(found))
+        return None
+
+    def at_socket(self, me: Address, path: str) -> Daemon:
+        """Return this machine's daemon, which is silent at its new port: it hangs, or has moved."""
+        if says := ask_at(f"unix:{path}", ANSWER_SECONDS):
+            with suppress(Refused):
+                entry = values.address(says.member)
+                addresses = own_entry.resolve_within_limit([entry.host]).get(entry.host, ())
+                if daemon := self.at_port(entry, sorted(addresses)):
+                    return daemon
+        return Daemon(me.name, Found.NOBODY, "does not say with which settings it runs")
+
+    def _other_tls(self, found: Found) -> str:
+        if found is Found.WITHOUT_TLS:
+            return "runs without TLS"
+        return "runs with a certificate of another authority" if self._pair else "runs with TLS"
+
+    def _judged(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
+        if says is None:
+            return Daemon(entry.name, found, "does not answer a member that has the new files")
+        is_witness = entry in self._witnesses
+        conflict = next(self._differences(says), "")
+        return Daemon(
+            entry.name, found, printable(conflict), None if is_witness else says.replicates
+        )
+
+    def _differences(self, says: InForce) -> Iterator[str]:
+        """Yield what must change on all members at the same time."""
+        for name, old, new in (
+            ("HAD_POOL", says.pool, self._pool),
+            ("HAD_ARBITRATION", says.arbitration, self._mode),
+            ("HAD_CONTROLLEE", says.controllee, self._controllee),
+        ):
+            if old != new:
+                yield f"runs with {name} = {old}, not {new}"
+        if self._mode == "lock" and self._new_lock:
+            yield f"does not use the lock {self._new_lock}"

@@ -1,0 +1,174 @@
+"""`hadelect init` where a member runs already. tests/e2e/test_setup.py has other machines."""
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.model import Config, ControlleeSpec, TlsSpec
+from hadelect.core.frozen import replace
+from tests.certificates import certify
+from tests.configs import replicating
+from tests.runtime.members import Running, addresses, config_of
+from tests.setup.conftest import PROGRAM, WITNESS, Machine
+
+ROLLING = "one machine at a time"
+FULL_STOP = "Stop the whole pool"
+
+
+class Head:
+    """A machine for `init`, and a real member on it that has no peer to dial."""
+
+    def __init__(self, machine: Machine, home: Path) -> None:
+        self.machine = machine
+        (self.me,) = addresses(1)
+        tls = TlsSpec(*(machine.etc / f"tls/{name}.pem" for name in ("cert", "key", "ca")))
+        self.config = replace(
+            config_of(self.me, (self.me,), home),
+            pool="hadelect",
+            arbitration="none",
+            controllee=ControlleeSpec("SCHEDULER", ("/bin/true",)),
+            tls=tls,
+        )
+        self.options = (
+            *(*PROGRAM, "--members", f"{self.me.name},10.77.0.2"),
+            *("--set", f"HAD_STATE_DIR={self.config.state_dir}"),
+            *("--set", f"HAD_CONTROL_SOCKET={self.config.control_socket}"),
+            *("--set", "HAD_POOL=hadelect"),
+        )
+        self.running: Running | None = None
+
+    async def start(self, config: Config | None = None, **changes: object) -> None:
+        self.running = Running(replace(config or self.config, **changes))
+        await self.running.start()
+
+    async def init(self, *more: object, code: int = 0) -> str:
+        words = more if "--from" in more else (*self.options, *more)
+        return (await asyncio.to_thread(self.machine.init, *words, code=code)).output
+
+
+@pytest.fixture
+async def head(machine: Machine, tmp_path_factory, reachable) -> AsyncIterator[Head]:
+    head = Head(machine, tmp_path_factory.mktemp("m"))
+    reachable.add((head.me.host, head.me.port))
+    yield head
+    if head.running:
+        await head.running.vanish()
+
+
+def needs_full_stop(printed: str, because: str) -> None:
+    first = next(line for line in printed.splitlines() if line.startswith("1. "))
+    assert because in first
+    assert FULL_STOP in first
+    assert ROLLING not in printed
+
+
+async def test_a_small_change_needs_only_a_rolling_restart(head: Head) -> None:
+    await head.init()
+    await head.start()
+    assert "systemctl" not in await head.init()
+    printed = await head.init("--force", "--set", "HAD_RESTART_LIMIT=5")
+    assert [line.strip() for line in printed.splitlines() if "systemctl" in line] == [
+        "systemctl stop hadelect-had",
+        "systemctl try-restart hadelect-replication",
+        "systemctl start hadelect-had",
+    ]
+
+
+async def test_tls_needs_a_full_stop_until_it_is_in_force(head: Head, tmp_path: Path) -> None:
+    """From the second run on, the files have TLS already, but the daemon has not."""
+    await head.start(tls=None)
+    needs_full_stop(await head.init(), "runs without TLS")
+    needs_full_stop(await head.init(), "runs without TLS")
+    needs_full_stop(await head.init("--force", "--set", "HAD_RESTART_LIMIT=5"), "without TLS")
+    await asyncio.to_thread(head.machine.certs, "issue", head.me.name)
+    parcel = (head.machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
+    needs_full_stop(await head.init("--force", "--from", parcel), "runs without TLS")
+
+
+@pytest.mark.parametrize(
+    ("options", "because"),
+    [
+        (WITNESS, "HAD_ARBITRATION = none, not majority"),
+        (("--set", "HAD_POOL=other"), "HAD_POOL = hadelect, not other"),
+    ],
+)
+async def test_what_members_must_share_needs_a_full_stop(head: Head, options, because) -> None:
+    await head.init()
+    await head.start()
+    needs_full_stop(await head.init("--force", *options), because)
+
+
+async def test_another_scheduler_needs_a_full_stop(head: Head) -> None:
+    await head.init()
+    await head.start(controllee=ControlleeSpec("TOY", ("/bin/true",)))
+    needs_full_stop(await head.init(), "HAD_CONTROLLEE = TOY, not SCHEDULER")
+
+
+@pytest.mark.full
+async def test_config_d_counts_as_it_does_for_the_daemon(head: Head) -> None:
+    await head.init()
+    (head.machine.etc / "config.d").mkdir()
+    (head.machine.etc / "config.d/site.conf").write_text("HAD_POOL = site\n")
+    await head.start(pool="site")
+    assert "systemctl" not in await head.init()
+
+
+@pytest.mark.full
+async def test_another_lock_needs_a_full_stop(head: Head, tmp_path: Path) -> None:
+    await head.init("--lock-file", tmp_path / "old")
+    await head.start(arbitration="lock", lock_file=tmp_path / "old")
+    (tmp_path / "old.d").mkdir(exist_ok=True)
+    assert "systemctl" not in await head.init("--lock-file", tmp_path / "old")
+    for _ in range(2):
+        printed = await head.init("--force", "--lock-file", tmp_path / "new")
+        needs_full_stop(printed, f"does not use the lock {tmp_path}/new")
+
+
+@pytest.mark.parametrize("is_on", [True, False])
+@pytest.mark.full
+async def test_replication_is_not_switched_by_a_restart(head: Head, tmp_path: Path, is_on) -> None:
+    await head.init()
+    await head.start(head.config if is_on else replicating(head.config))
+    state = ("--state", tmp_path / "jobs", "--state-is", "local") if is_on else ()
+    printed = await head.init("--force", *state)
+    assert "replication.md" in printed
+    assert ROLLING not in printed
+    printed = await head.init("--force", *state, *WITNESS)
+    assert ("state adopt" if is_on else "disable hadelect-replication") in printed
+
+
+@pytest.mark.full
+async def test_a_member_that_moves_to_another_port_is_still_asked(head: Head) -> None:
+    await head.init()
+    await head.start()
+    moved = ("--force", "--members", "127.0.0.1:51451,10.77.0.2")
+    assert ROLLING in await head.init(*moved)
+    needs_full_stop(await head.init(*moved, *WITNESS), "HAD_ARBITRATION")
+
+
+async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: Head) -> None:
+    with socket.socket(socket.AF_UNIX) as member:
+        member.bind(str(head.config.control_socket))
+        member.listen()
+        member.setblocking(False)
+
+        async def hang_up() -> None:
+            while True:
+                (await asyncio.get_running_loop().sock_accept(member))[0].close()
+
+        hanging_up = asyncio.create_task(hang_up())
+        printed = await head.init()
+        hanging_up.cancel()
+        await asyncio.wait([hanging_up])
+    needs_full_stop(printed, "does not say")
+
+
+@pytest.mark.parametrize("more", [(), ("--force",), ("--dry-run",)])
+async def test_no_pool_is_founded_beside_another_authority(head: Head, tmp_path: Path, more):
+    await head.start(tls=certify(tmp_path, "IP:127.0.0.1"))
+    refusal = await head.init(*more, code=1)
+    assert f"{head.me.name} and runs with a certificate of another authority" in refusal
+    assert not head.machine.root.exists()
