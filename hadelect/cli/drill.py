@@ -1,6 +1,9 @@
 """`hadelect drill`: each member runs the scheduler in turn, and the first leader last.
 
 The members' side is in runtime/admin/drill.py. It brings the scheduler back if this command dies.
+
+A member fails only by a fault of its own. If anything else ends its trial, such as a colleague's
+`pause` or a leader that cannot hand over, the drill ends without a verdict on that member.
 """
 
 import asyncio
@@ -29,7 +32,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.runtime.admin.health import RUNNING, Verdict, judge_pool
+from hadelect.runtime.admin.health import RUNNING, Verdict, is_held_back, judge_pool
 
 LEASE_SECONDS = 8.0  # So long after this command's death the members end the drill.
 RENEW_SECONDS = 1.0
@@ -96,7 +99,8 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     up and its probe passes, and returns it. At the first failure it returns it at once. Each move
     is a planned one, and is never forced.
 
-    Exit code: 0 all passed, 1 passed with a warning, 2 a member failed, 3 it could not begin.
+    Exit code: 0 all passed, 1 passed with a warning, 2 a member failed, 3 it could not begin or
+    finish.
     """
     try:
         if not yes and (sys.stdin is None or not sys.stdin.isatty()):
@@ -156,7 +160,7 @@ class Drill:
     def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
         self._pool, self._stay, self._wait = pool, stay, wait
         self._id = secrets.token_hex(8)
-        self._home = view.leader
+        self._home, self._here = view.leader, view.answered_by
         self._voters = [row.member for row in view.members]
         self._trials = [Trial(name) for name in _turns(view)]
         self._proved: dict[str, int] = {}
@@ -192,7 +196,7 @@ class Drill:
         return await self._send(request, seconds + ANSWER_SECONDS)
 
     async def _send(self, request: DrillRequest | HandoverRequest, seconds: float) -> CommandReply:
-        """The member on this machine may go away; that is a failure like any other."""
+        """The member on this machine may go away; then the end of the request is not known."""
         try:
             return await send(self._pool, request, seconds)
         except Failure as failure:
@@ -243,23 +247,25 @@ class Drill:
     async def _take_turns(self) -> None:
         leader = self._home
         for trial in self._trials:
-            await self._try(trial, leader)
-            if trial.verdict == FAILED:
-                _progress(f"{trial.member}: failed")
-                is_home = trial.member == self._home  # Then all others have passed.
-                await self._return(self._trials[0].member if is_home else self._home)
+            _progress(f"{trial.member}: takes over")
+            began, reply = await self._hand_over(trial.member)
+            if reply.ok or reply.late:
+                await self._try(trial, began, reply)
+                heir = self._trials[0].member
+            else:
+                because = f"{leader} has not handed over: {reply.text}"
+                self._end(trial, because, has_failed=await self._cannot_lead(trial.member))
+                heir = leader
+            if trial.verdict == FAILED:  # If the first leader has failed, all others have passed.
+                await self._return(heir if trial.member == self._home else self._home)
+            if trial.verdict != PASSED:
                 return
             leader = trial.member
 
-    async def _try(self, trial: Trial, leader: str) -> None:
+    async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
+        """Judge a member after the handover that began at that time and gave that reply."""
         name = trial.member
-        _progress(f"{name}: takes over")
-        began, reply = await self._hand_over(name)
-        if not (reply.ok or reply.late):
-            trial.verdict, trial.because = FAILED, f"{leader} has not handed over: {reply.text}"
-            trial.remedy = "see `hadelect status`"
-            return
-        moved, reply = reply, await self._step(name, DrillRequest.RUNS, self._wait)
+        reply = await self._step(name, DrillRequest.RUNS, self._wait)
         if not (reply.ok or moved.ok):
             reply.text += f" (the handover: {moved.text})"
         if reply.ok:
@@ -270,15 +276,48 @@ class Drill:
             reply = await self._step(name, DrillRequest.STAYS, self._stay)
         if reply.ok:
             trial.verdict, self._proved[name] = PASSED, int(time.time())
-            return
-        trial.verdict, trial.because = FAILED, reply.text
-        self._failed[name] = int(time.time())
-        trial.remedy = (
-            f"see the scheduler's log there, repair it, `hadelect retry {name}`, drill again"
-        )
+        else:
+            self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
+
+    def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
+        """Note why the drill ends at this member."""
+        name = trial.member
+        trial.because, trial.remedy = because, "see `hadelect status`, then drill again"
+        if has_failed:
+            _progress(f"{name}: failed")
+            trial.verdict, self._failed[name] = FAILED, int(time.time())
+            trial.remedy = (
+                f"see the scheduler's log there, repair it, `hadelect retry {name}`, drill again"
+            )
+
+    async def _cannot_lead(self, name: str) -> bool:
+        """After a refused handover, return whether that member has a fault that explains it."""
+        try:
+            view = await _status(self._pool)
+        except Failure:
+            return False
+        for row in view.members:
+            if row.member == name and view.leader and not (row.drained or is_held_back(view, row)):
+                is_unready = (
+                    row.unready_because and not row.primary
+                )  # A primary waits for its turn.
+                return bool(is_unready or not (row.reachable and row.fit))
+        return False
+
+    async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
+        """Return whether that member caused this reply. A silent one did, unless we are cut off."""
+        if await self._answers(name):
+            return not reply.late
+        others = [one for one in self._voters if one not in {name, self._here}] or [self._here]
+        return name == self._here or any(await asyncio.gather(*map(self._answers, others)))
+
+    async def _answers(self, name: str) -> bool:
+        """A member for which the drill is over accepts only LEAVE."""
+        joined = await self._step(name, DrillRequest.JOIN, LEASE_SECONDS)
+        return joined.ok or (await self._step(name, DrillRequest.LEAVE)).ok
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
-        """Also returns when the attempt began that counted."""
+        """Retry a refused handover for a while. Return the last attempt's start and reply."""
         until = boottime() + SETTLE_SECONDS
         while True:
             began = boottime()
@@ -313,6 +352,10 @@ class Drill:
         where = f"the scheduler runs on {view.leader}" if runs else "see `hadelect status` now"
         if failed := [trial.member for trial in self._trials if trial.verdict == FAILED]:
             report.status, report.summary = "critical", f"{failed[0]} has failed; {where}"
+            return report
+        if any(trial.verdict == NOT_TRIED for trial in self._trials):
+            report.status = "unknown"
+            report.summary = f"the drill did not finish, but no member failed its trial; {where}"
             return report
         report.status = "warning" if report.warnings or not runs else "ok"
         report.summary = f"{counted(len(self._trials), 'member')} passed; {where}"

@@ -176,3 +176,51 @@ def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, prima
     until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
     status_ok(lab.hosts)
     lab.never_two()
+
+
+def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> dict:
+    """The third host drills, and is disturbed while the second one runs the scheduler."""
+    command = lab[2].command("drill", "--yes", "--stay", str(stay), "--format", "json")
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, text=True, env=environment(), **pipes) as running:
+        try:
+            assert any("is it well?" in line for line in running.stderr)
+            disturb()
+            report = json.loads(running.communicate(timeout=4 * STARTS)[0])
+        finally:
+            running.kill()
+    assert running.returncode == {"critical": 2, "unknown": 3}[report["status"]]
+    return report
+
+
+@pytest.mark.parametrize("order", ["pause", "handover", "drain"])
+def test_a_colleagues_command_is_nobodys_failure(build: Build, order: str) -> None:
+    lab = begun(build)
+    words = [order, *[lab[1].name] * (order == "drain"), "--reason", "a colleague"]
+    report = during_a_trial(lab, lambda: typed(lab[0], *words))
+    assert verdicts(report) == ["not tried"] * 3
+    assert ("paused" if order == "pause" else "hands over") in report["members"][0]["because"]
+    assert "failed its last drill" not in lab[0].cli("status").stdout
+    lab.never_two()
+
+
+@pytest.mark.parametrize(
+    ("dead", "first"), [(1, "failed"), (2, "not tried")], ids=["on trial", "where it is typed"]
+)
+def test_a_dead_member_is_blamed_only_for_its_own_trial(
+    build: Build, dead: int, first: str
+) -> None:
+    lab = begun(build)
+    report = during_a_trial(lab, lambda: lab[dead].kill(Part.DAEMON))
+    assert verdicts(report) == [first, "not tried", "not tried"]
+    until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
+    lab.never_two()
+
+
+def test_a_refusal_that_is_not_the_successors_fault(build: Build) -> None:
+    """Somebody has drained the next member. The scheduler stays where it has passed."""
+    lab = begun(build)
+    report = during_a_trial(lab, lambda: typed(lab[0], "drain", lab[2].name), stay=8)
+    assert verdicts(report) == ["passed", "not tried", "not tried"]
+    assert f"{lab[1].name} has not handed over" in report["members"][1]["because"]
+    assert report["leader"] == lab[1].name

@@ -3,6 +3,8 @@
 The command renews a short lease on every member. While that lasts, the primary does not ask for its
 place. If it runs out, the command has died: the member that led at first takes the scheduler back.
 Nothing of this is on disk, except the results.
+
+A reply that is `late` gives no verdict: the trial has ended, but through no fault of this member.
 """
 
 import asyncio
@@ -15,7 +17,8 @@ from hadelect.core.events import ControlleeChanged, Event
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries import unfit_because
 from hadelect.core.state import Decision, State
-from hadelect.core.vocabulary import CommandKind, ControlleeState
+from hadelect.core.text import held
+from hadelect.core.vocabulary import Cause, CommandKind, ControlleeState
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.runtime.admin.drill_copy import save_copy
 from hadelect.runtime.admin.proofs import Proofs
@@ -46,10 +49,16 @@ class Drill(Observer):
         self._last = ""  # Of the one before: a late renewal must not begin it again.
         self._expiry: asyncio.Task[None] | None = None
         self._ended = ""  # How the scheduler has ended by itself during this drill.
+        self._left = ""  # The trouble of its own for which this member has last resigned.
 
     def decided(self, event: Event, decision: Decision) -> None:
         if isinstance(event, ControlleeChanged) and event.state is ControlleeState.STOPPED:
             self._ended = self._ended or ("" if event.asked else event.because)
+
+    def stepped(self, old: State, new: State) -> None:
+        if new.leaving and not old.leaving:
+            is_unfit = new.leaving.cause is Cause.UNFIT
+            self._left = new.leaving.because if is_unfit else self._deps.address_trouble()
 
     def close(self) -> None:
         if self._expiry is not None:
@@ -59,7 +68,8 @@ class Drill(Observer):
         if self._drill not in {"", request.id}:
             return CommandReply(ok=False, text="another drill is under way")
         if request.id == self._last and request.step != DrillRequest.LEAVE:
-            return CommandReply(ok=False, text="the drill is over: it was not heard of in time")
+            text = "the drill is over: it was not heard of in time"
+            return CommandReply(ok=False, text=text, late=True)
         seconds = min(request.seconds, LONGEST_SECONDS)
         match request.step:
             case DrillRequest.JOIN:
@@ -89,7 +99,7 @@ class Drill(Observer):
     def _join(self, drill: str, home: str, seconds: float) -> None:
         self.close()
         if drill != self._drill:
-            self._drill, self._ended = drill, ""
+            self._drill, self._ended, self._left = drill, "", ""
         rules = self._driver.rules
         self._deps.unready("a drill is under way" if rules.primary == rules.me else "")
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
@@ -123,18 +133,31 @@ class Drill(Observer):
         rules = self._driver.rules
         name = rules.identity.controllee
         if state.leading is None or state.leaving:
-            left = state.leaving.because if state.leaving else "it leads no more"
-            return state.fitness.controllee or unfit_because(rules, state) or left
+            unfit = "" if rules.hold else unfit_because(rules, state)
+            return state.fitness.controllee or unfit or self._left
         if self._ended:
             return f"{name} ended: {self._ended}"
         check = state.check  # A probe may tell nothing while the scheduler loads its state.
         counts = check.failures or check.passed or state.now >= check.grace_until
         return (check.because if counts else "") or self._deps.address_trouble()
 
+    def _interruption(self, state: State) -> str:
+        """Return why the trial cannot go on, such as a colleague's command, or "" if it can."""
+        if hold := self._driver.rules.hold:
+            return held(hold)
+        if state.leaving:
+            return f"it hands over: {state.leaving.because}"
+        return "" if state.leading else "it does not lead"
+
+    def _early_end(self, state: State) -> CommandReply | None:
+        failure = self._failure(state)
+        text = failure or self._interruption(state)
+        return CommandReply(ok=False, text=text, late=not failure) if text else None
+
     async def _wait_for(self, is_done: Callable[[State], bool], seconds: float) -> CommandReply:
         state = await self._watch(is_done, seconds)
-        if failure := self._failure(state):
-            return CommandReply(ok=False, text=failure)
+        if (reply := self._early_end(state)) is not None:
+            return reply
         if is_done(state):
             return CommandReply(ok=True)
         name = self._driver.rules.identity.controllee
@@ -143,15 +166,15 @@ class Drill(Observer):
         return CommandReply(ok=False, text=f"{what} within {seconds:g} s{why and f': {why}'}")
 
     async def _stays(self, seconds: float) -> CommandReply:
-        failure = self._failure(await self._watch(lambda _: False, seconds))
-        return CommandReply(ok=not failure, text=failure)
+        reply = self._early_end(await self._watch(lambda _: False, seconds))
+        return CommandReply(ok=True) if reply is None else reply
 
     async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
-        """The state when it is done, when something has failed, or when the time is over."""
+        """The state when it is done, when the trial ends early, or when the time is over."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 return await self._driver.until(
-                    lambda now: is_done(now) or bool(self._failure(now))
+                    lambda now: is_done(now) or self._early_end(now) is not None
                 )
         return self._driver.state
 
