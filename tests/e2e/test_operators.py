@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.administrator import says, typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, Lab, Pool, until
+from tests.e2e.lab import PATIENCE, STARTS, Lab, Pool, until
 from tests.e2e.scheduler import SLOW_STOP
 
 Build = Callable[[Pool], Lab]
@@ -196,6 +197,30 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     until(lambda: not _unfit(host) or None, lab.pool.bound, lambda: _unfit(host))
     assert leader.cli("handover", "--to", host.name).returncode == 0
     assert lab.moved(before).member == host.name
+    lab.never_two()
+
+
+def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
+    """The witness is the former head node. Somebody types `./scheduler` there."""
+    lab = build(Pool("majority", witnesses=1))
+    first, second, witness = lab.hosts
+    script = witness.home / "scheduler"
+    script.write_text("#!/bin/sh\nkill -STOP $$\n")
+    script.chmod(0o755)
+    witness.configure({**lab.settings(witness), "NEGOTIATOR": script})
+    lab.start()
+    lab.calm()
+    lab.led_by(first)
+    by_hand = witness.service("env", "-C", str(witness.home), "./scheduler")
+    until(lambda: witness.metric("hadelect_foreign_controllee") or None, STARTS, witness.tail)
+    for host in (first, witness):
+        says(host, f"scheduler runs on {witness.name} with pid", "hadelect did not start it")
+        assert "did not start it" in typed(host, "check", "pool", code=1)
+    before = lab.ran()
+    first.kill(Part.DAEMON)
+    assert lab.moved(before).member == second.name  # This takes the witness's vote.
+    by_hand.kill()
+    until(lambda: "did not start" not in second.cli("status").stdout or None, STARTS, witness.tail)
     lab.never_two()
 
 
