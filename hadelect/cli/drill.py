@@ -353,7 +353,7 @@ class Drill:
         if failed := [trial.member for trial in self._trials if trial.verdict == FAILED]:
             report.status, report.summary = "critical", f"{failed[0]} has failed; {where}"
             return report
-        if any(trial.verdict == NOT_TRIED for trial in self._trials):
+        if len(self._proved) < len(self._trials):
             report.status = "unknown"
             report.summary = f"the drill did not finish, but no member failed its trial; {where}"
             return report
