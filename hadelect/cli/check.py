@@ -32,9 +32,9 @@ from hadelect.config.state_faults import crowded_state, state_faults
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
+from hadelect.runtime.address_place import trouble_with
 from hadelect.runtime.membership import rules_of
 from hadelect.runtime.net import tls
-from hadelect.runtime.service_address import trouble_with
 from hadelect.supervisor.linux import lacks
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.

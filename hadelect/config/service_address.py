@@ -2,6 +2,7 @@
 
 import ipaddress
 import re
+from collections.abc import Iterable, Mapping
 
 from hadelect.config.errors import Refused
 from hadelect.config.model import Config, ServiceAddress
@@ -9,6 +10,8 @@ from hadelect.config.values import Settings, is_literal, usual_remedy
 
 NAME = "HAD_SERVICE_ADDRESS"
 SHORTEST_LEASE = 2.0  # Seconds. With a shorter one the kernel may remove the address too late.
+
+Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def parse(text: str) -> ServiceAddress:
@@ -33,6 +36,16 @@ def service_address_of(settings: Settings) -> ServiceAddress | None:
     except Refused as refused:
         settings.error(NAME, refused.allowed, refused.remedy)
         return None
+
+
+def ips_of(texts: Iterable[str]) -> frozenset[Ip]:
+    """Parse addresses as the resolver gives them. The zone of an IPv6 address is dropped."""
+    return frozenset(ipaddress.ip_address(text.partition("%")[0]) for text in texts)
+
+
+def owned_by(address: ServiceAddress, machines: Mapping[str, frozenset[Ip]]) -> str:
+    """Return the first of these machines whose own address it is; "" = there is none."""
+    return next((name for name, ips in machines.items() if address.interface.ip in ips), "")
 
 
 def check(settings: Settings, config: Config) -> None:

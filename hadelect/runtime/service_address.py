@@ -9,97 +9,44 @@ and the kernel ends them late: by less than LATE_MS, and long ones by more. With
     0.60 s  all of hadelect freezes
     2.5 to 3.0 s  the kernel removes the address
     3.53 s  another member may lead
+
+The kernel may make a netlink call wait for seconds, so the event loop makes none. When the
+leadership begins or ends, the loop waits for the thread, but only for a fifth of a heartbeat.
 """
 
 import asyncio
 import contextlib
-import ipaddress
 import threading
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 
 from hadelect.config.model import ServiceAddress
-from hadelect.config.service_address import SHORTEST_LEASE
+from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by
 from hadelect.core.events import Event
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import is_candidate_peer, reached
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import ControlleeState, Rules
+from hadelect.runtime.address_place import (
+    FIXED,
+    Place,
+    PlaceError,
+    in_words,
+    place_of,
+    protect_later_addresses,
+)
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net import neighbours
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.runtime.voter_addresses import VoterAddresses
 from hadelect.supervisor import netlink
 
 LATE_MS = 600
 RENEW_SECONDS = 0.2
+READ_PLACE_MS = 1000  # The leader reads its device anew this often, and before each announcement.
 ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)  # Linux ignores a change within a second of the last.
 LOOK_SECONDS = 5.0  # Between two looks at the device, and two questions to the neighbours.
-RETRY_MS = 600_000  # So long a member that failed to hold the address is not ready.
-NET_ADMIN_AND_RAW = 1 << 12 | 1 << 13
-
-Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
-
-
-class PlaceError(OSError):
-    """This machine cannot take the address. The text has the remedy."""
-
-
-@frozen_struct
-class Place:
-    device: netlink.Device
-    # /32 or /128 if the device has the subnet already. Else the kernel could make it the source of
-    # the machine's connections, or the primary address, whose removal takes the others along.
-    prefix: int
-
-
-def place_of(address: ServiceAddress) -> Place:
-    """Where the address belongs on this machine. Raises OSError."""
-    interface, devices = address.interface, netlink.devices()
-    assigned = [(ipaddress.ip_address(one.ip), one) for one in netlink.addresses() if one.ip]
-    if any(ip == interface.ip and one.is_fixed for ip, one in assigned):
-        raise PlaceError(
-            "this machine has it as a fixed address: choose a free one, or remove it from the"
-            " network's configuration and with `ip address delete`"
-        )
-    near = [one for ip, one in assigned if _is_in_subnet(interface.ip, ip, one.prefix)]
-    if address.device:
-        found = [device for device in devices if device.name == address.device]
-    else:
-        found = [device for device in devices if any(one.device == device.index for one in near)]
-    if not found and address.device:
-        raise PlaceError(f"there is no device {address.device}: correct the name")
-    if len(found) != 1:
-        how_many = "more than one device is" if found else "no device is"
-        raise PlaceError(f"{how_many} in its subnet: correct the address, or add `dev NAME` to it")
-    (device,) = found
-    if not device.is_up:
-        raise PlaceError(f"{device.name} is down: check its link")
-    if _capabilities() & NET_ADMIN_AND_RAW != NET_ADMIN_AND_RAW:
-        raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
-    has_subnet = any(one.device == device.index for one in near)
-    return Place(device, interface.max_prefixlen if has_subnet else address.prefix)
-
-
-def _is_in_subnet(ip: Ip, other: Ip, prefix: int) -> bool:
-    return ip != other and ip in ipaddress.ip_network((other, prefix), strict=False)
-
-
-def _capabilities() -> int:
-    return int(Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0], 16)
-
-
-def trouble_with(address: ServiceAddress) -> str:
-    """Why this machine cannot take it; "" = it can."""
-    try:
-        place_of(address)
-    except OSError as error:
-        return _in_words(address, error)
-    return ""
-
-
-def _in_words(address: ServiceAddress, error: OSError) -> str:
-    return f"HAD_SERVICE_ADDRESS {address.interface}: {error.strerror or error}"
+WAIT_HEARTBEATS = 0.2  # The event loop waits this long for the address to be added or removed.
 
 
 def lifetime(left_ms: int, lease_ms: int) -> int:
@@ -109,86 +56,189 @@ def lifetime(left_ms: int, lease_ms: int) -> int:
     return min(max(least, seconds), netlink.LONGEST_SECONDS)
 
 
-class Holder:
-    """Holds the address in the kernel. The event loop takes and releases it, in order with the
-    scheduler. Renewals are in a thread, because the kernel may make them wait.
-    """
+class Tenure:
+    """The address in the kernel during one leadership. Only the holder's thread calls this."""
 
     def __init__(self, address: ServiceAddress) -> None:
         self._address = address
-        self._lock = threading.Lock()
-        self._over = threading.Event()  # Of the present tenure.
-        self._over.set()
-        self._place: Place | None = None
+        self._read_at = 0  # When the place is read next.
         self._expires_at = 0
         self._announce_at: list[int] = []
-        self.authority = (0, 0)  # Until when, and the lease; milliseconds.
-        self.trouble = ""  # Why the last renewal failed.
+        self.place: Place | None = None
+        self.trouble = ""  # Why the last renewal or announcement failed.
 
-    @property
-    def is_taken(self) -> bool:
-        return not self._over.is_set()
-
-    def take(self) -> None:
-        over = self._over = threading.Event()
-        self._place, self._expires_at = None, 0
-        self._keep(over)
+    def renew(self, authority: tuple[int, int], owner: str) -> None:
+        """Add the address or extend its lifetime. `owner` is the member that it belongs to."""
         try:
-            threading.Thread(target=self._renew, args=(over,), name="address", daemon=True).start()
-        except RuntimeError as error:
-            self.trouble = _in_words(self._address, OSError(f"{error}: too many processes"))
-
-    def release(self) -> None:
-        self._over.set()
-        with self._lock, contextlib.suppress(OSError):  # Then its lifetime ends it.
+            self._renew(authority, owner)
+        except OSError as error:
+            self.trouble = in_words(self._address, error)
+        else:
+            if self.trouble:  # The neighbours may have missed announcements meanwhile.
+                self.plan_announcements()
             self.trouble = ""
-            netlink.remove(self._address.packed)
 
-    def announce(self) -> None:
+    def plan_announcements(self) -> None:
         now = boottime_ms()
         self._announce_at = [now + after for after in ANNOUNCE_AFTER_MS]
 
-    def _renew(self, over: threading.Event) -> None:
-        while not over.wait(RENEW_SECONDS):
-            self._keep(over)
+    def announce_if_due(self) -> None:
+        """Call this right after `renew`, which reads the device if an announcement is due."""
+        place = self.place
+        if place is None or self.trouble or not self._is_announcement_due():
+            return
+        del self._announce_at[0]
+        try:
+            neighbours.announce(self._address.packed, place.device)
+        except OSError as error:
+            self.trouble = "" if place.is_fixed else in_words(self._address, error)
 
-    def _keep(self, over: threading.Event) -> None:
-        with self._lock:
-            if over.is_set():
-                return
-            try:
-                self._place = self._place or self._prepared_place()
-                self._extend(self._place)
-                self._announce_if_due(self._place)
-                self.trouble = ""
-            except OSError as error:
-                self._place, self.trouble = None, _in_words(self._address, error)
+    def _is_announcement_due(self) -> bool:
+        return bool(self._announce_at) and self._announce_at[0] <= boottime_ms()
 
-    def _prepared_place(self) -> Place:
-        place = place_of(self._address)
-        if place.prefix < 32 and self._address.interface.version == 4:
-            settings = Path("/proc/sys/net/ipv4/conf", place.device.name)
-            with contextlib.suppress(OSError):  # Addresses that come later shall outlive ours.
-                (settings / "promote_secondaries").write_text("1")
-        return place
+    def _renew(self, authority: tuple[int, int], owner: str) -> None:
+        try:
+            if owner or self.trouble or self._is_announcement_due() or self._is_place_old():
+                self._move_to(place_of(self._address, self.place, owner))
+        except OSError:
+            if owner:
+                self._give_back()
+            elif self.place is not None:  # The link or the subnet may be back in a moment.
+                with contextlib.suppress(OSError):
+                    self._extend(self.place, authority)
+            raise
+        assert self.place is not None
+        self._extend(self.place, authority)
 
-    def _extend(self, place: Place) -> None:
-        address, (until, lease_ms), now = self._address, self.authority, boottime_ms()
+    def _is_place_old(self) -> bool:
+        return boottime_ms() >= self._read_at
+
+    def _move_to(self, place: Place) -> None:
+        before = self.place
+        if before is None or before.identity != place.identity:
+            if before is not None and before.device.index != place.device.index:
+                self._give_back()
+            protect_later_addresses(self._address, place)
+            self._expires_at = 0
+            self.plan_announcements()
+        self.place, self._read_at = place, boottime_ms() + READ_PLACE_MS
+
+    def _give_back(self) -> None:
+        if self.place is not None:
+            netlink.remove(self._address.packed)
+            self.place = None
+
+    def _extend(self, place: Place, authority: tuple[int, int]) -> None:
+        if place.is_fixed:  # A renewal would give the machine's own address a lifetime.
+            return
+        (until, lease_ms), now = authority, boottime_ms()
         seconds = lifetime(until - now, lease_ms)
         if not seconds and now >= self._expires_at:
             raise PlaceError("the lease is renewed too late for it: raise HAD_LEASE_DURATION")
         if not seconds or now + 1000 * seconds < self._expires_at <= until - LATE_MS:
             return  # The present lifetime is the better one.
-        netlink.add(address.packed, place.prefix, place.device.index, seconds)
+        netlink.add(self._address.packed, place.prefix, place.device.index, seconds)
         if now >= self._expires_at:  # It is new here, or has lapsed.
-            self.announce()
+            self.plan_announcements()
         self._expires_at = now + 1000 * seconds
 
-    def _announce_if_due(self, place: Place) -> None:
-        now, due = boottime_ms(), self._announce_at
-        if due and due[0] <= now < self._expires_at:
-            neighbours.announce(self._address.packed, place.device)
-            del due[0]
+
+class Holder:
+    """Holds the address in the kernel. The event loop gives orders, and one thread carries out the
+    newest order. So a removal that the kernel delays cannot overtake the next leadership.
+    """
+
+    def __init__(self, address: ServiceAddress, owner: Callable[[], str | None]) -> None:
+        """`owner` returns the other member whose address it is, "" for none, None if unknown."""
+        self._address = address
+        self._owner = owner
+        self._changed = threading.Condition()  # Nobody calls the kernel while holding its lock.
+        self._tenure: Tenure | None = None  # None means that the address shall be gone.
+        self._ordered = self._done = 0  # The numbers of the newest order, and of the last one done.
+        self._has_thread = False
+        self._no_thread = ""  # Why the thread could not be started.
+        self._wants_announcement = False
+        self.authority = (0, 0)  # Until when, and the lease; milliseconds.
+
+    @property
+    def is_taken(self) -> bool:
+        return self._tenure is not None
+
+    @property
+    def place(self) -> Place | None:
+        return self._tenure.place if self._tenure else None
+
+    @property
+    def trouble(self) -> str:
+        """Why the address is not there although it is taken; "" = it is there."""
+        return (self._no_thread or self._tenure.trouble) if self._tenure else ""
+
+    def take(self, wait_seconds: float) -> None:
+        self._order(Tenure(self._address), wait_seconds)
+
+    def release(self, wait_seconds: float) -> None:
+        self._order(None, wait_seconds)
+
+    def announce(self) -> None:
+        self._wants_announcement = True
+
+    def wake(self) -> None:
+        """Repeat the present order, and start the thread if that has failed before."""
+        self._order(self._tenure, 0)
+
+    def _order(self, tenure: Tenure | None, wait_seconds: float) -> None:
+        with self._changed:
+            self._tenure = tenure
+            self._ordered += 1
+            self._changed.notify_all()
+            if self._has_thread or self._start_thread():
+                self._changed.wait_for(lambda: self._done == self._ordered, wait_seconds)
+
+    def _start_thread(self) -> bool:
+        try:
+            threading.Thread(target=self._work, name="address", daemon=True).start()
+        except RuntimeError as error:
+            self._no_thread = in_words(self._address, OSError(f"{error}: too many processes"))
+        else:
+            self._has_thread, self._no_thread = True, ""
+        return self._has_thread
+
+    def _work(self) -> None:
+        """This is the thread. It ends when it has removed the address and has no new order."""
+        while True:
+            with self._changed:
+                tenure, number = self._tenure, self._ordered
+            self._carry_out(tenure)
+            with self._changed:
+                self._done = number
+                self._changed.notify_all()
+                if tenure is None and number == self._ordered:
+                    self._has_thread = False
+                    return
+            if tenure is not None and tenure is self._tenure:
+                tenure.announce_if_due()
+            with self._changed:
+                self._changed.wait_for(lambda: self._done != self._ordered, RENEW_SECONDS)
+
+    def _carry_out(self, tenure: Tenure | None) -> None:
+        if tenure is None:
+            with contextlib.suppress(OSError):  # Then its lifetime ends it.
+                netlink.remove(self._address.packed)
+            return
+        if self._wants_announcement:
+            self._wants_announcement = False
+            tenure.plan_announcements()
+        if (owner := self._owner()) is not None:
+            tenure.renew(self.authority, owner)
+
+
+@frozen_struct
+class Sight:
+    """What one look at this machine and its neighbours has found."""
+
+    trouble: str = ""  # Why this machine cannot have the address.
+    is_fixed: bool = False  # This machine has it as a fixed address.
+    rivals: tuple[str, ...] = ()  # The cards that answer for it, if more than one machine has it.
 
 
 @frozen_struct
@@ -205,87 +255,147 @@ class Keeper(Observer):
     def __init__(self, address: ServiceAddress, deps: KeeperDeps) -> None:
         self._address = address
         self._deps = deps
-        self._holder = Holder(address)
+        self._voters = VoterAddresses(lambda: deps.driver.rules.voters)
+        self._holder = Holder(address, self._other_owner)
         self._view: object = None  # The term and the members in reach, while it leads.
-        self._trouble = ""
-        self._failure = ("", 0)  # Why it gave the address up, and until when that counts.
+        self._sight = Sight()
         self._conflict = ""
 
     @property
     def trouble(self) -> str:
         """Why the leader lacks the address. A standby's trouble is in its row of the status."""
-        return self._holder.trouble or (self._trouble if self._holder.is_taken else "")
+        return self._holder.trouble or (self._sight.trouble if self._holder.is_taken else "")
 
     @property
     def warnings(self) -> list[str]:
-        return [self.trouble, self._conflict]
+        return [self.trouble, self._fixed() if self._may_have_it() else "", self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
         """This comes before the effects: before a start, and before a Resign is sent."""
         state, holder, rules = decision.state, self._holder, self._deps.driver.rules
+        wait_seconds = WAIT_HEARTBEATS * rules.heartbeat_ms / 1000
         if state.leading is None or state.leading.closed:
             if holder.is_taken and state.controllee.state is ControlleeState.STOPPED:
-                holder.release()
+                holder.release(wait_seconds)
+                # A program that has added a fixed address may remove it when the scheduler ends.
+                self._sight = replace(self._sight, is_fixed=False)
+                self._tell_readiness()
             return
         holder.authority = (state.leading.authority_until, rules.lease_ms)
         view, self._view = self._view, (state.term, reached(rules, state, state.now))
         if not holder.is_taken:
-            holder.take()
+            holder.take(wait_seconds)
+            self._tell_readiness()
         elif view != self._view:  # A split may have healed.
             holder.announce()
 
     async def keep(self) -> None:
         """Until cancelled."""
-        if not self._holder.is_taken:
-            self._holder.release()  # An earlier run may have left it.
-        suspects: list[str] = []
+        self._holder.wake()  # A standby removes the address that an earlier run may have left.
+        had_trouble = False
         while True:
-            trouble, answers = await self._look()
-            await self._on_trouble(trouble)
-            # A move makes two answer for a moment: only the same ones twice are a conflict.
-            is_too_many = len(answers) + self._holder.is_taken > 1
-            self._on_conflict(answers if is_too_many and answers == suspects else [])
-            suspects = answers
+            await self._voters.refresh()
+            if self._holder.is_taken:
+                self._holder.wake()
+            was_taken, sight = self._holder.is_taken, await self._look()
+            if was_taken != self._holder.is_taken:
+                continue
+            self._on_sight(sight)
+            if had_trouble and self.trouble:
+                await self._make_way(self.trouble)
+            had_trouble = bool(sight.trouble or self.trouble)
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def _look(self) -> tuple[str, list[str]]:
-        def ask() -> list[str]:
-            return neighbours.who_has(self._address.packed, place_of(self._address).device)
+    def _other_owner(self) -> str | None:
+        """Return the other voter whose own address it is. Any thread may call this."""
+        known = self._voters.known
+        if known is None:
+            return None
+        others = {name: ips for name, ips in known.items() if name != self._deps.driver.rules.me}
+        return owned_by(self._address, others)
+
+    def _addresses_of(self, name: str | None) -> frozenset[Ip]:
+        return (self._voters.known or {}).get(name or "", frozenset())
+
+    def _may_have_it(self) -> bool:
+        """Return whether the address is in the right place on this machine.
+
+        If it is this member's own address, no other member takes it, so this one should lead.
+        """
+        own = self._addresses_of(self._deps.driver.rules.me)
+        return self._holder.is_taken or self._address.interface.ip in own
+
+    def _fixed(self) -> str:
+        return in_words(self._address, PlaceError(FIXED)) if self._sight.is_fixed else ""
+
+    def _tell_readiness(self) -> None:
+        misplaced = "" if self._may_have_it() else self._fixed()
+        self._deps.unready(self._sight.trouble or self._holder.trouble or misplaced)
+
+    async def _look(self) -> Sight:
+        address, is_taken, held = self._address, self._holder.is_taken, self._holder.place
+        owner = self._other_owner() or ""
+        leader = self._addresses_of(self._deps.driver.state.leader)
+
+        def look() -> Sight:
+            place = place_of(address, held, owner)
+            try:
+                rivals = rivals_for(address, place, None if is_taken or place.is_fixed else leader)
+            except OSError:
+                if not place.is_fixed:
+                    raise
+                rivals = ()
+            return Sight(is_fixed=place.is_fixed, rivals=rivals)
 
         try:
-            return "", await in_a_daemon_thread("neighbours", ask)
+            return await in_a_daemon_thread("neighbours", look)
         except OSError as error:
-            return _in_words(self._address, error), []
+            return Sight(trouble=in_words(address, error))
 
-    async def _on_trouble(self, seen: str) -> None:
-        """A leader without the address makes way, but only for a member that can take it.
+    def _on_sight(self, sight: Sight) -> None:
+        before, warned = self._sight, self.warnings
+        self._sight, had_conflict, self._conflict = sight, bool(self._conflict), ""
+        # A move makes two answer for a moment: only the same ones twice are a conflict.
+        if sight.rivals and sight.rivals == before.rivals:
+            self._conflict = (
+                f"more than one machine answers for HAD_SERVICE_ADDRESS {self._address.interface}"
+                f" ({', '.join(sight.rivals)}): remove it from all but the leader"
+            )
+        if self._conflict or had_conflict:
+            self._holder.announce()
+        for warning in self.warnings:
+            if warning and warning not in warned:
+                self._deps.warn(warning)
+        self._tell_readiness()
 
-        What only a leader can find out counts for a while, or the scheduler would move in circles.
-        """
-        was, self._trouble = self._trouble, seen or self._holder.trouble
-        trouble, driver = self._trouble, self._deps.driver
-        failure, until = self._failure
-        self._deps.unready(trouble or (failure if boottime_ms() < until else ""))
-        if not (trouble and was and driver.state.leading):
-            return
-        if not seen:
-            self._failure = (trouble, boottime_ms() + RETRY_MS)
-        for name in _ready_members(driver.rules, driver.state):
+    async def _make_way(self, trouble: str) -> None:
+        """A leader without the address hands over, but only to a member that can take it."""
+        driver = self._deps.driver
+        for name in _ready_members(driver.rules, driver.state) if driver.state.leading else ():
             if await self._deps.hand_over(name, trouble):
                 return
 
-    def _on_conflict(self, answers: list[str]) -> None:
-        conflict = ""
-        if answers:
-            conflict = (
-                f"more than one machine answers for HAD_SERVICE_ADDRESS {self._address.interface}"
-                f" ({', '.join(answers)}): remove it from all but the leader"
-            )
-        if conflict and conflict != self._conflict:
-            self._deps.warn(conflict)
-        if conflict or self._conflict:
-            self._holder.announce()
-        self._conflict = conflict
+
+def rivals_for(
+    address: ServiceAddress, place: Place, leader: frozenset[Ip] | None
+) -> tuple[str, ...]:
+    """Return the cards that answer for the address, if more than one machine has it.
+
+    `leader` holds the leader's own addresses. It is None if this machine has the service address.
+    Linux answers ARP for each of its addresses on each of its cards. So a standby knows the
+    leader's cards by their answers for the leader's own address. If it knows no such address, it
+    cannot tell two cards from two machines, and leaves the warning to the leader.
+    """
+    cards = tuple(neighbours.who_has(address.packed, place.device))
+    if leader is None:
+        return cards
+    if len(cards) < 2:
+        return ()
+    if address.interface.version == 6:  # Only the card that has an IPv6 address answers for it.
+        return cards
+    own = sorted(ip.packed for ip in leader if ip.version == 4 and ip != address.interface.ip)
+    leaders = {card for ip in own for card in neighbours.who_has(ip, place.device)}
+    return cards if own and not leaders.issuperset(cards) else ()
 
 
 def _ready_members(rules: Rules, state: State) -> list[str]:

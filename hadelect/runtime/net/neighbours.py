@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 
 from hadelect.supervisor.linux import send_to
-from hadelect.supervisor.netlink import Device
+from hadelect.supervisor.netlink import Device, devices
 
 ETH_P_IP, ETH_P_ARP = 0x0800, 0x0806
 REQUEST, REPLY = 1, 2
@@ -36,9 +36,13 @@ def announce(ip: bytes, device: Device) -> None:
 
 
 def who_has(ip: bytes, device: Device) -> list[str]:
-    """The hardware addresses of the other machines that answer for it. This takes a moment."""
+    """Return the hardware addresses of the other machines that answer. This takes a moment.
+
+    Every card of this machine on the same switch may answer, too. These cards are left out.
+    """
+    own = {one.hardware for one in (device, *devices())}
     answers = _ask_by_arp(ip, device) if len(ip) == 4 else _ask_by_icmp(ip, device)
-    return sorted({hardware.hex(":") for hardware in answers if hardware != device.hardware})
+    return sorted({hardware.hex(":") for hardware in answers if hardware not in own})
 
 
 def _arp_socket(device: Device) -> socket.socket:

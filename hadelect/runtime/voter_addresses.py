@@ -1,0 +1,50 @@
+"""The own addresses of the voters in force. No look-up of a name blocks the event loop."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+
+from hadelect.config import values
+from hadelect.config.own_entry import RESOLVE_SECONDS
+from hadelect.config.service_address import Ip, ips_of
+from hadelect.runtime.clock import boottime_ms
+from hadelect.runtime.net.transport import AGAIN_SECONDS, Lookup, Resolver, Unresolvable, lookup
+
+
+class VoterAddresses:
+    """A name keeps its last known addresses while the name server does not answer."""
+
+    def __init__(self, voters: Callable[[], Sequence[str]], look: Lookup = lookup) -> None:
+        self._voters = voters
+        self._resolver = Resolver(look)
+        self._found: dict[str, frozenset[Ip]] = {}  # By the name of the host.
+        self._due_at: dict[str, int] = {}  # When a name that has answered is looked up again.
+        # `known` holds the addresses of each voter, and any thread may read it. It is None until
+        # the first look-up has ended, which takes RESOLVE_SECONDS at most. A pool of one does not
+        # wait for that look-up, because its member leads at once.
+        self.known: Mapping[str, frozenset[Ip]] | None = None
+        if len(voters()) == 1 or not self._names():
+            self._publish()
+
+    async def refresh(self) -> None:
+        """Look up the names that are new, that have not answered, or whose answer is old."""
+        due = [name for name in self._names() if self._due_at.get(name, 0) <= boottime_ms()]
+        await asyncio.gather(*map(self._ask, due))
+        self._publish()
+
+    def _publish(self) -> None:
+        self.known = {
+            voter: ips_of([host]) if values.is_literal(host) else self._found.get(host, frozenset())
+            for voter, host in self._hosts().items()
+        }
+
+    async def _ask(self, name: str) -> None:
+        with contextlib.suppress(Unresolvable):
+            self._found[name] = ips_of(await self._resolver.resolve(name, RESOLVE_SECONDS))
+            self._due_at[name] = boottime_ms() + int(1000 * AGAIN_SECONDS)
+
+    def _hosts(self) -> dict[str, str]:
+        return {voter: values.address(voter).host for voter in self._voters()}
+
+    def _names(self) -> set[str]:
+        return {host for host in self._hosts().values() if not values.is_literal(host)}
