@@ -48,6 +48,12 @@ def owned_by(address: ServiceAddress, machines: Mapping[str, frozenset[Ip]]) -> 
     return next((name for name, ips in machines.items() if address.interface.ip in ips), "")
 
 
+def replication_hosts(config: Config) -> dict[str, str]:
+    """Return each member's host in REPLICATION_LIST, which may be in another network."""
+    daemons = config.replication.daemons if config.replication else ()
+    return {member.name: one.host for member, one in zip(config.members, daemons, strict=False)}
+
+
 def check(settings: Settings, config: Config) -> None:
     if config.service_address is None:
         return

@@ -211,7 +211,7 @@ class Member:
             return None
         unready = self._readiness.teller()
         deps = KeeperDeps(self.driver, unready, self._hand_over, self.log.warning)
-        return Keeper(address, deps)
+        return Keeper(self.config, deps)
 
     # --- start and stop ------------------------------------------------------------------------
 

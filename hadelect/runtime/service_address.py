@@ -11,7 +11,7 @@ and the kernel ends them late: by less than LATE_MS, and long ones by more. With
     3.53 s  another member may lead
 
 The kernel may make a netlink call wait for seconds, so the event loop makes none. When the
-leadership begins or ends, the loop waits for the thread, but only for a fifth of a heartbeat.
+leadership begins or ends, the loop waits for the thread, but only for half a heartbeat.
 """
 
 import asyncio
@@ -19,8 +19,8 @@ import contextlib
 import threading
 from collections.abc import Awaitable, Callable
 
-from hadelect.config.model import ServiceAddress
-from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by
+from hadelect.config.model import Config, ServiceAddress
+from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by, replication_hosts
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import is_candidate_peer, reached
@@ -46,7 +46,8 @@ RENEW_SECONDS = 0.2
 READ_PLACE_MS = 1000  # The leader reads its device anew this often, and before each announcement.
 ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)  # Linux ignores a change within a second of the last.
 LOOK_SECONDS = 5.0  # Between two looks at the device, and two questions to the neighbours.
-WAIT_HEARTBEATS = 0.2  # The event loop waits this long for the address to be added or removed.
+WAIT_HEARTBEATS = 0.5  # The event loop waits this long for the address to be added or removed.
+STUCK_MS = 2000  # If the kernel keeps the thread waiting for longer, the status says so.
 
 
 def lifetime(left_ms: int, lease_ms: int) -> int:
@@ -158,6 +159,7 @@ class Holder:
         self._has_thread = False
         self._no_thread = ""  # Why the thread could not be started.
         self._wants_announcement = False
+        self._busy_since: int | None = None  # When the thread began the order that it carries out.
         self.authority = (0, 0)  # Until when, and the lease; milliseconds.
 
     @property
@@ -171,6 +173,9 @@ class Holder:
     @property
     def trouble(self) -> str:
         """Why the address is not there although it is taken; "" = it is there."""
+        since = self._busy_since
+        if self._tenure and since is not None and boottime_ms() - since > STUCK_MS:
+            return in_words(self._address, OSError("the kernel does not answer: see `dmesg`"))
         return (self._no_thread or self._tenure.trouble) if self._tenure else ""
 
     def take(self, wait_seconds: float) -> None:
@@ -208,7 +213,9 @@ class Holder:
         while True:
             with self._changed:
                 tenure, number = self._tenure, self._ordered
+            self._busy_since = boottime_ms()
             self._carry_out(tenure)
+            self._busy_since = None
             with self._changed:
                 self._done = number
                 self._changed.notify_all()
@@ -252,10 +259,11 @@ class KeeperDeps:
 class Keeper(Observer):
     """Follows the leadership, and looks for other machines that have the address."""
 
-    def __init__(self, address: ServiceAddress, deps: KeeperDeps) -> None:
-        self._address = address
+    def __init__(self, config: Config, deps: KeeperDeps) -> None:
+        assert config.service_address is not None
+        self._address = address = config.service_address
         self._deps = deps
-        self._voters = VoterAddresses(lambda: deps.driver.rules.voters)
+        self._voters = VoterAddresses(lambda: deps.driver.rules.voters, replication_hosts(config))
         self._holder = Holder(address, self._other_owner)
         self._view: object = None  # The term and the members in reach, while it leads.
         self._sight = Sight()

@@ -14,8 +14,15 @@ from hadelect.runtime.net.transport import AGAIN_SECONDS, Lookup, Resolver, Unre
 class VoterAddresses:
     """A name keeps its last known addresses while the name server does not answer."""
 
-    def __init__(self, voters: Callable[[], Sequence[str]], look: Lookup = lookup) -> None:
+    def __init__(
+        self,
+        voters: Callable[[], Sequence[str]],
+        replication_hosts: Mapping[str, str],
+        look: Lookup = lookup,
+    ) -> None:
+        """`replication_hosts` holds each member's host in REPLICATION_LIST."""
         self._voters = voters
+        self._replication_hosts = replication_hosts
         self._resolver = Resolver(look)
         self._found: dict[str, frozenset[Ip]] = {}  # By the name of the host.
         self._due_at: dict[str, int] = {}  # When a name that has answered is looked up again.
@@ -34,17 +41,22 @@ class VoterAddresses:
 
     def _publish(self) -> None:
         self.known = {
-            voter: ips_of([host]) if values.is_literal(host) else self._found.get(host, frozenset())
-            for voter, host in self._hosts().items()
+            voter: frozenset(ip for host in self._hosts_of(voter) for ip in self._ips_of(host))
+            for voter in self._voters()
         }
+
+    def _ips_of(self, host: str) -> frozenset[Ip]:
+        return ips_of([host]) if values.is_literal(host) else self._found.get(host, frozenset())
 
     async def _ask(self, name: str) -> None:
         with contextlib.suppress(Unresolvable):
             self._found[name] = ips_of(await self._resolver.resolve(name, RESOLVE_SECONDS))
             self._due_at[name] = boottime_ms() + int(1000 * AGAIN_SECONDS)
 
-    def _hosts(self) -> dict[str, str]:
-        return {voter: values.address(voter).host for voter in self._voters()}
+    def _hosts_of(self, voter: str) -> set[str]:
+        host = values.address(voter).host
+        return {host, self._replication_hosts.get(voter, host)}
 
     def _names(self) -> set[str]:
-        return {host for host in self._hosts().values() if not values.is_literal(host)}
+        hosts = (host for voter in self._voters() for host in self._hosts_of(voter))
+        return {host for host in hosts if not values.is_literal(host)}
