@@ -8,8 +8,8 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from hadelect.config.bind_mounts import bind_mounts, second_copy_of
-from hadelect.config.model import Config, ControlleeSpec
+from hadelect.config.bind_mounts import second_copy_of
+from hadelect.config.model import ControlleeSpec
 from hadelect.config.mounts import mounts_within
 from hadelect.config.scheduler_state import discarding_option, state_place
 
@@ -29,17 +29,8 @@ SYSTEM_DIRECTORIES = (
 )
 
 
-def state_faults(config: Config) -> tuple[str, ...]:
-    """All of them. This may run a program: do not call it on the event loop."""
-    if config.replication is None:
-        return ()
-    roots = config.replication.roots
-    bound = (mount.fault for mount in bind_mounts(roots))
-    return (*path_faults(roots), *bound, *scheduler_faults(config.controllee, roots))
-
-
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
-    """Those that are cheap to find."""
+    """Yield the faults of the paths themselves. They are cheap to find."""
     yield from wildcards(roots)
     yield from mounts_in_state(roots)
     yield from mounts_in_shadows(roots)

@@ -23,7 +23,7 @@ from hadelect.core.vocabulary import (
     with_short_waits,
 )
 from hadelect.runtime.memory import Voters, voters_of
-from hadelect.runtime.store import LAST_SECONDS, Store, StoreError
+from hadelect.runtime.store import LAST_SECONDS, Preview, Store, StoreError
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -74,7 +74,7 @@ def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
     return store.found.voters, store.voters, store.warnings
 
 
-def in_force(config: Config, store: Store) -> Membership:
+def in_force(config: Config, store: Store | Preview) -> Membership:
     """Check the voters' list from the disk, and find its addresses. Raises StoreError."""
     voters, current = store.voters, store.current
     is_agreed = voters_of(store.found.record) is not None

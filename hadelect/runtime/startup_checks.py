@@ -1,5 +1,6 @@
 """Everything that can refuse the start, before the member runs. All checks run, and all problems
-are reported together.
+are reported together. The checks are those of `check config` (config_checks.py); this file adds
+what only opening can find, such as a port that is in use.
 
 Nothing here waits for a peer. If the start is refused, everything opened here is closed again.
 """
@@ -17,10 +18,17 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime.admin.proofs import Proofs
-from hadelect.runtime.membership import Membership, in_force, proposed, rules_of, whose
+from hadelect.runtime.config_checks import (
+    HAD_START_CHECKS,
+    Subject,
+    findings,
+    unusable_history,
+    unusable_log,
+)
+from hadelect.runtime.membership import Membership, proposed, rules_of, whose
 from hadelect.runtime.net import ports
 from hadelect.runtime.net.ports import Place, PortError
-from hadelect.runtime.net.tls import Credentials, TlsError, credentials
+from hadelect.runtime.net.tls import Credentials
 from hadelect.runtime.store import Store, StoreError
 from hadelect.runtime.telemetry import history
 from hadelect.runtime.telemetry.history import History
@@ -55,7 +63,8 @@ class Attempts:
             return None
 
     def refusal(self) -> ConfigError:
-        return ConfigError(map(str, self.failed), passing=all(map(is_passing, self.failed)))
+        problems = dict.fromkeys(map(str, self.failed))  # A check and an attempt may find the same.
+        return ConfigError(problems, passing=all(map(is_passing, self.failed)))
 
 
 def is_passing(error: Exception) -> bool:
@@ -81,14 +90,12 @@ class Prepared:
 
 def prepare(config: Config) -> Prepared:
     """Check and open everything that a member needs. Raises ConfigError, with all problems."""
-    tried = Attempts(TlsError, StoreError, PortError, LogError)
+    tried = Attempts(StoreError, PortError, LogError)
     with contextlib.ExitStack() as opened:
         store = tried(lambda: _store(config, opened))
-        members = None
-        if store is not None:
-            members = tried(lambda: in_force(config, store))
-        alone = members is not None and not members.addresses
-        tls = tried(lambda: credentials(config.tls, config.me.host, alone=alone))
+        subject = Subject(config, store)
+        tried.failed += [found.error for found in findings(subject, HAD_START_CHECKS)]
+        members, pair = subject.membership, subject.key_pairs.get(config.me.host)
         place = ports.place_of(config.me)
         udp = tried(lambda: ports.udp_socket(place))
         if udp is not None:
@@ -101,7 +108,7 @@ def prepare(config: Config) -> Prepared:
         if tried.failed:
             raise logged(tried.refusal(), config, log)
         opened.pop_all()
-    voters = members.voters
+    voters, tls = members.voters, Credentials(pair) if pair else None
     rules = rules_of(config, voters.members, voters.witnesses)
     found_here = (*store.warnings, *(tls.warnings if tls else ()))
     config = replace(config, warnings=(*config.warnings, *found_here))
@@ -130,9 +137,7 @@ def _history(config: Config) -> History:
     try:
         return History(path, config.max_history)
     except OSError as error:
-        raise LogError(
-            f"HAD_STATE_DIR: {path}: {error.strerror}; make it a file that this user may write"
-        ) from error
+        raise LogError(unusable_history(path, error)) from error
 
 
 def log_of(config: Config) -> Log:
@@ -140,10 +145,7 @@ def log_of(config: Config) -> Log:
     try:
         return Log(config.log, config.me.name)
     except OSError as error:
-        raise LogError(
-            f"{config.log.variable}: {config.log.path}: {error.strerror};"
-            " name a file that this user may write"
-        ) from error
+        raise LogError(unusable_log(config.log, error)) from error
 
 
 # --- The command line; the CLI has checked it already ---

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from hadelect.config.model import RECORD_FILE as FILE
 from hadelect.core.effects import Record
-from hadelect.core.frozen import replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.runtime.memory import Memory, Voters, decode, encode, voters_of
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import Slot
@@ -153,10 +153,7 @@ class Store:
                 self._last = LastWrite(directory, whose)
                 self._begin(proposed, proposed if reset_voters else None)
         except OSError as error:
-            raise StoreError(
-                f"HAD_STATE_DIR: {directory} cannot be used: {error.strerror or error}; "
-                "name a directory on a local disk that this user may write"
-            ) from error
+            raise _unusable(directory, error) from error
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
@@ -165,9 +162,7 @@ class Store:
             self.found = self._read()
             self._overwrite_in_place()
             record = self.found.record
-            # Before the first leadership nobody relies on the list: a corrected file counts.
-            is_new = record is None or not (record.config or record.term or record.led)
-            self.voters = voters or (proposed if is_new else self.found.voters)
+            self.voters = voters or _voters_in_force(self.found, proposed)
             if voters and record:
                 # The list of the file holds again. If it is another one, the old pool may still
                 # run: this member must listen for it, like one that has lost its record.
@@ -238,16 +233,10 @@ class Store:
 
     def _read(self) -> Memory:
         found = double_slot_file.read(self._fd)
-        if found.newest is None:
-            raise self._damaged("no whole record is in it")
+        memory = _decoded(self.path, found.newest)
+        assert found.newest is not None
         self._sequence = found.newest.sequence
         is_newest = self._last.is_newest(found.newest)
-        try:
-            memory = decode(found.newest.content)
-        except double_slot_file.NewerError as error:
-            raise StoreError(f"{self.path} {error}") from None
-        except (ValueError, TypeError, KeyError) as error:
-            raise self._damaged(str(error)) from None
         self.current = is_newest and memory.boot_id == self._boot_id
         if not self.current:
             self._last.forget()
@@ -259,12 +248,6 @@ class Store:
         if found.torn and memory.record:  # The lost half may have been newer than a clean stop.
             return replace(memory, record=replace(memory.record, clean=False))
         return memory
-
-    def _damaged(self, why: str) -> StoreError:
-        return StoreError(
-            f"{self.path} is damaged ({why}): this member no longer knows what it promised; make"
-            f" sure that it leads nowhere and remove the file: it then starts without memory"
-        )
 
     def _content(self, memory: Memory) -> bytes:
         content = encode(memory)
@@ -310,6 +293,61 @@ class Store:
                 break
             batch.append(item)
         return batch
+
+
+@frozen_struct
+class Preview:
+    """What a Store would find. `current` is also true for a copy from this same boot."""
+
+    found: Memory
+    voters: Voters
+    current: bool
+
+
+def preview(directory: Path, proposed: Voters) -> Preview:
+    """Read the record without a lock and without a change. Raises StoreError."""
+    path, boot = directory / FILE, _boot_id()
+    try:
+        with path.open("rb") as file:
+            found = _decoded(path, double_slot_file.read(file.fileno()).newest)
+    except (FileNotFoundError, NotADirectoryError):
+        found = Memory(proposed, boot, None)
+    except OSError as error:
+        raise _unusable(directory, error) from error
+    return Preview(found, _voters_in_force(found, proposed), found.boot_id == boot)
+
+
+def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
+    """Before the first leadership nobody relies on the list, so a corrected file counts."""
+    record = found.record
+    is_new = record is None or not (record.config or record.term or record.led)
+    return proposed if is_new else found.voters
+
+
+def _decoded(path: Path, slot: Slot | None) -> Memory:
+    """Raises StoreError."""
+    if slot is None:
+        raise _damaged(path, "no whole record is in it")
+    try:
+        return decode(slot.content)
+    except double_slot_file.NewerError as error:
+        raise StoreError(f"{path} {error}") from None
+    except (ValueError, TypeError, KeyError) as error:
+        raise _damaged(path, str(error)) from None
+
+
+def _damaged(path: Path, why: str) -> StoreError:
+    return StoreError(
+        f"{path} is damaged ({why}): this member no longer knows what it promised; make"
+        f" sure that it leads nowhere and remove the file: it then starts without memory"
+    )
+
+
+def _unusable(directory: Path, error: OSError) -> StoreError:
+    return StoreError(
+        f"HAD_STATE_DIR: {directory} cannot be used: {error.strerror or error}; "
+        "name a directory on a local disk that this user may write"
+    )
 
 
 def _boot_id() -> str:

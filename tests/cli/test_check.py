@@ -118,7 +118,7 @@ def test_a_service_address_needs_arping(good: Path, monkeypatch: pytest.MonkeyPa
     hook = ("--set", f"HAD_POST_START={recipe} 10.0.0.100/24 eth0")
     tools = good.parent / "bin"
     tools.mkdir()
-    monkeypatch.setattr("hadelect.cli.check.SYSTEM_PATH", str(tools))
+    monkeypatch.setattr("hadelect.config.hook_warnings.SYSTEM_PATH", str(tools))
     monkeypatch.setenv("PATH", str(tools))
     code, output = run("--config", str(good), *hook)
     assert code == 1

@@ -2,14 +2,21 @@
 
 import signal
 import socket
+import subprocess
+import threading
 from collections.abc import Callable
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 
+from hadelect.config.service_address import parse
+from hadelect.runtime.address_place import place_of
+from hadelect.runtime.clock import boottime_ms
+from hadelect.runtime.service_address import Holder, rivals_for
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
-from tests.e2e.host import ROOT, Host, Part
+from tests.e2e.host import ROOT, Host, Part, environment
 from tests.e2e.lab import STARTS, Lab, Pool, until
 from tests.e2e.share import Share
 
@@ -217,3 +224,178 @@ def test_the_hook_script_goes_on_working(build: Build) -> None:
     typed(first, "handover", *WHY)
     assert owners(lab) == [lab.settled()] != [first]
     learns_of(client, V4, lab.settled())
+
+
+# --- The address follows the device ---
+
+
+def add_card(lab: Lab, host: Host, address: str, name: str = "eth1", last: int = 0x77) -> None:
+    """Give the host one more card on the same switch. Its hardware address ends in `last`."""
+    port, hardware = f"{name}-{host.number}", f"02:00:00:00:00:{last:02x}"
+    lan.ip(
+        lab.net.bridge,
+        f"link add {port} type veth peer name {name} address {hardware} netns {host.namespace}",
+        f"link set {port} master br0 up",
+    )
+    lan.ip(host.namespace, f"address add {address} dev {name}", f"link set {name} up")
+
+
+def remembers(client: Host, address: str, last: int) -> None:
+    """Wait until the client has this card in its table. It never asks by itself."""
+    until(lambda: neighbour(client, address) == last, STARTS, lambda: ip(client, "neighbour"))
+
+
+def never_asks_again(client: Host) -> None:
+    for family in ("ipv4", "ipv6"):
+        lan.run(*client.inside(), "sysctl", f"net.{family}.neigh.eth0.delay_first_probe_time=600")
+
+
+@pytest.mark.parametrize("address", [V4, V6])
+def test_a_new_hardware_address_is_announced(build: Build, address: str) -> None:
+    """A bond may change its hardware address together with its active port."""
+    lab = started(build, "none", address)
+    leader, (client,) = lab.calm(lease=3), lab.servers
+    for peer in lab.peers(leader):  # The lab has written the old one into their tables.
+        peer.end()
+    never_asks_again(client)
+    send_one_packet(client, address)
+    ip(leader, "link", "set", "eth0", "address", "02:00:00:00:00:77")
+    remembers(client, address, 0x77)
+
+
+def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
+    users = "10.78.0.100/24"
+    lab = build(Pool("none", hosts=1, servers=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
+    (leader,), (client,) = lab.hosts, lab.servers
+    add_card(lab, leader, "10.78.0.1/24")
+    ip(client, "address", "add", "10.78.0.2/24", "dev", "eth0")
+    # Otherwise eth0 answers for the address, too.
+    lan.run(*leader.inside(), "sysctl", "net.ipv4.conf.all.arp_ignore=1")
+    lab.start()
+    lab.settled()
+    never_asks_again(client)
+    send_one_packet(client, users)
+    ip(leader, "link", "delete", "eth1")
+    add_card(lab, leader, "10.78.0.1/24", last=0x78)
+    remembers(client, users, 0x78)
+
+
+@pytest.mark.parametrize("second", ["10.78.0.1/24", "10.77.0.77/24"], ids=["other", "same subnet"])
+def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second: str) -> None:
+    """Neither for the leader nor for a standby. A machine that really has the address is found."""
+    lab = build(Pool("none", hosts=2, servers=1))
+    (leader, standby), (other,), address = lab.hosts, lab.servers, parse(V4)
+    add_card(lab, leader, second)
+    ip(
+        leader,
+        "address",
+        "add",
+        "10.77.0.100/32",
+        "dev",
+        "eth0",
+        "valid_lft",
+        "30",
+        "preferred_lft",
+        "30",
+    )
+
+    def rivals() -> list[tuple[str, ...]]:
+        views = ((leader, None), (standby, frozenset({ip_address(leader.address)})))
+        return [
+            lan.within_namespace(
+                host.namespace, lambda own=own: rivals_for(address, place_of(address), own)
+            )
+            for host, own in views
+        ]
+
+    assert rivals() == [(), ()]
+    ip(other, "address", "add", V4, "dev", "eth0")
+    assert all(f"02:00:00:00:00:{other.number:02x}" in cards for cards in rivals())
+
+
+def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build) -> None:
+    users = "10.78.0.100/24"
+    lab = build(Pool("none", hosts=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
+    (leader,) = lab.hosts
+    add_card(lab, leader, "10.78.0.1/24")
+    add_card(lab, leader, "10.78.0.2/24", "eth2", 0x78)
+    lab.start()
+
+    def is_on(device: str) -> bool:
+        return shown(users) in ip(leader, "address", "show", device)
+
+    until(lambda: is_on("eth1"), STARTS, leader.tail)
+    lan.ip(lab.net.bridge, "link set eth1-1 down")
+    until(lambda: is_on("eth2") and not is_on("eth1"), STARTS, leader.tail)
+
+
+def test_an_address_that_becomes_fixed_on_the_leader_is_only_a_warning(build: Build) -> None:
+    """SlurmctldPrimaryOnProg adds it like this. The leader stays ready, so nothing moves."""
+    lab = started(build)
+    leader, before = lab.calm(), lab.ran()
+    ip(leader, "address", "add", V4, "dev", "eth0")
+    assert "not ready" not in says(leader, "fixed address")
+    assert (lab.settled(), lab.ran().term) == (leader, before.term)
+    leader.end()
+    assert V4 in ip(leader, "address", "show")
+
+
+def with_names(host: Host, names: str, *words: str) -> list[str]:
+    """Return the command `hadelect WORDS`, for which /etc/hosts holds these names."""
+    (hosts := host.home / "hosts").write_text(f"127.0.0.1 localhost\n{names}\n")
+    own_hosts = f'mount --bind {hosts} /etc/hosts && exec "$@"'
+    return ["unshare", "--mount", "sh", "-c", own_hosts, "sh", *host.command(*words)]
+
+
+def check_config(host: Host, names: str) -> subprocess.CompletedProcess[str]:
+    command = with_names(host, names, "check", "config")
+    return subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
+
+
+def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
+    """The daemon starts and leads, as `check config` says. That member is off."""
+    more = (("HAD_LIST", "10.77.0.1:51450, cm2:51450"), ("HAD_SERVICE_ADDRESS", "10.77.0.2/24"))
+    lab = build(Pool("none", hosts=2, more=more))
+    first, names = lab[0], "10.77.0.2 cm2"
+    first.configure(lab.settings(first))
+    assert "would start, but no other member would take" in check_config(first, names).stdout
+    first.had = first.service(*with_names(first, names, "had"))
+    until(first.controllees, STARTS, first.tail)
+    says(first, "it is the address of cm2:51450")
+    assert not has(first, "10.77.0.2/24")
+
+
+@pytest.mark.parametrize(
+    ("addresses", "is_advised"),
+    [
+        (("10.77.0.8", "10.77.0.9"), True),
+        (("fd77::8", "fd77::9"), True),
+        (("10.77.0.8", "fd77::8"), False),
+        (("10.77.0.8", "127.0.1.1"), False),
+    ],
+)
+def test_advice_for_a_name_with_several_addresses_of_one_family(
+    build: Build, addresses: tuple[str, ...], is_advised: bool
+) -> None:
+    """Login nodes often share a name. The exit code stays 0."""
+    lab = build(Pool("majority", hosts=2, more=(("HAD_WITNESS_LIST", "login:51450"),)))
+    lab[0].configure(lab.settings(lab[0]))
+    done = check_config(lab[0], "\n".join(f"{one} login" for one in addresses))
+    assert done.returncode == 0, done.stdout
+    assert ("advice: login has several addresses" in done.stdout) is is_advised
+
+
+def test_a_thread_that_is_kept_waiting_does_not_keep_the_caller(build: Build) -> None:
+    """The status says so. Afterwards only the newest order counts."""
+    (host,), goes_on = build(Pool("none", hosts=1)).hosts, threading.Event()
+    holder = Holder(parse(V4), owner=lambda: "" if goes_on.wait(STARTS) else None)
+    holder.authority = (boottime_ms() + 600_000, 600_000)
+    lan.within_namespace(host.namespace, lambda: holder.take(0.01))  # Its thread stays in there.
+    until(lambda: "does not answer" in holder.trouble, STARTS, lambda: holder.trouble)
+    holder.release(0.01)
+    holder.take(0.01)
+    assert not has(host)
+    goes_on.set()
+    until(lambda: has(host) and not holder.trouble, STARTS, lambda: holder.trouble)
+    holder.release(STARTS)
+    assert not has(host)

@@ -1,0 +1,305 @@
+"""The one list of checks for a configuration that has loaded, and what each finding refuses.
+
+`check config` runs the whole list. `hadelect had` runs the checks that refuse its start. Where only
+an act is refused, the part that would do the act calls the same function, and again while it runs.
+
+1. A check changes nothing, and takes no lock and no port: it may run beside a running member.
+   So only a real start finds a port that is in use.
+2. A check may refuse a start only if earlier releases did not start either. A new check refuses
+   only the act that would do harm.
+
+Mistakes in the files themselves come first (config/checks.py). Each of them refuses every start.
+"""
+
+import errno
+import os
+import socket
+import time
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum
+from functools import cached_property
+from pathlib import Path
+
+from hadelect.config import checks, service_address, state_faults
+from hadelect.config.bind_mounts import bind_mounts
+from hadelect.config.hook_warnings import missing_arping, missing_guard
+from hadelect.config.model import Config, LogSpec, ReplicationSpec
+from hadelect.config.own_entry import resolve_within_limit, same_member
+from hadelect.config.shared_place import place_warnings
+from hadelect.config.values import is_literal
+from hadelect.core.frozen import frozen_struct
+from hadelect.runtime.address_place import trouble_with
+from hadelect.runtime.membership import Membership, in_force, proposed
+from hadelect.runtime.net import tls
+from hadelect.runtime.store import Store, StoreError, preview
+from hadelect.runtime.telemetry import history
+
+
+class Refusal(Enum):
+    """What the daemons refuse because of an error. The gravest comes first."""
+
+    HAD_START = "hadelect had would not start"
+    REPLICATION_START = "hadelect had would start, but hadelect replication would not"
+    SECOND_VOTE = "the daemons would start, but would not count one machine as two voters"
+    SERVICE_ADDRESS = "the daemons would start, but no other member would take that address"
+    REPLICATION = "the daemons would start, but replication would fail"
+    PLANNED_MOVE = "the daemons would start, but this member would take no part in a planned move"
+
+
+class CheckError(Exception):
+    """A check has found something. The text is one line with the remedy."""
+
+
+class Subject:
+    """A configuration on this machine. It keeps what the checks have read, for later use."""
+
+    def __init__(self, config: Config, store: Store | None = None, *, is_here: bool = True) -> None:
+        """Only the daemon has an open `store`. `is_here`: the member runs on this machine."""
+        self.config = config
+        self.is_here = is_here
+        self._store = store
+        self.key_pairs: dict[str, tls.KeyPair] = {}  # The accepted ones, by the name of the host.
+        self.membership: Membership | None = None  # None means that the list in force is unknown.
+
+    @cached_property
+    def addresses(self) -> dict[str, frozenset[str]]:
+        """Return the addresses of each host name in the lists that resolves in time."""
+        daemons = self.config.replication.daemons if self.config.replication else ()
+        hosts = {entry.host for entry in (*self.config.voters, *daemons)}
+        return resolve_within_limit(host for host in hosts if not is_literal(host))
+
+    def read_membership(self) -> None:
+        """Raises StoreError."""
+        config = self.config
+        store = self._store or preview(config.state_dir, proposed(config))
+        self.membership = in_force(config, store)
+
+
+Find = Callable[[Subject], Iterable[str]]  # It may also raise CheckError, StoreError or TlsError.
+
+
+@frozen_struct
+class Check:
+    find: Find
+    refusal: Refusal | None = None  # None means that the findings are only warnings.
+
+
+@frozen_struct
+class Finding:
+    error: Exception  # Its cause tells whether the problem may pass by itself.
+    refusal: Refusal | None
+
+
+def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
+    """Run all these checks. They read files and resolve names, so keep them off the event loop.
+
+    If two checks find the same, only the first one reports it. Raises OSError.
+    """
+    found: dict[str, Finding] = {}
+    for check in among:
+        try:
+            errors: list[Exception] = [CheckError(text) for text in check.find(subject)]
+        except (CheckError, StoreError, tls.TlsError) as error:
+            errors = [error]
+        for one in errors:
+            found.setdefault(str(one), Finding(one, check.refusal))
+    return list(found.values())
+
+
+# --- What a daemon needs to start ---
+
+
+def record(subject: Subject) -> Iterable[str]:
+    """The record must be whole, and its voters' list must allow this member to run."""
+    if subject.is_here:
+        subject.read_membership()
+    return ()
+
+
+def certificate(subject: Subject) -> Iterable[str]:
+    config, known = subject.config, subject.membership
+    alone = not known.addresses if known else len(config.voters) == 1
+    return _try_certificate(subject, config.me.host, alone=alone)
+
+
+def log_file(subject: Subject) -> Iterable[str]:
+    return _try_log(subject.config.log)
+
+
+def history_file(subject: Subject) -> Iterable[str]:
+    path = subject.config.state_dir / history.FILE
+    if error := _append_error(path):
+        raise CheckError(unusable_history(path, error)) from error
+    return ()
+
+
+def http_address(subject: Subject) -> Iterable[str]:
+    return _foreign_address(subject, "HAD_HTTP_ADDRESS", subject.config.http_address)
+
+
+def replication_certificate(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    if spec.me.host == subject.config.me.host:
+        return ()
+    return _try_certificate(subject, spec.me.host, alone=len(subject.config.members) == 1)
+
+
+def replication_log(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return _try_log(spec.log)
+
+
+def replication_key(subject: Subject, spec: ReplicationSpec) -> Iterator[str]:
+    if spec.key_file is not None and not os.access(spec.key_file, os.R_OK):
+        yield (
+            f"REPLICATION_KEY_FILE: {spec.key_file} cannot be read by uid {os.geteuid()}; make it"
+            " readable for this user alone"
+        )
+
+
+def replication_http_address(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return _foreign_address(subject, "REPLICATION_HTTP_ADDRESS", spec.http_address)
+
+
+def _try_certificate(subject: Subject, host: str, *, alone: bool) -> Iterable[str]:
+    if subject.config.tls is not None:
+        subject.key_pairs[host] = tls.read_and_try(subject.config.tls, host, alone=alone)
+    return ()
+
+
+def _try_log(log: LogSpec) -> Iterable[str]:
+    if log.path is not None and (error := _append_error(log.path)):
+        raise CheckError(unusable_log(log, error)) from error
+    return ()
+
+
+def unusable_log(log: LogSpec, error: OSError) -> str:
+    return f"{log.variable}: {log.path}: {error.strerror}; name a file that this user may write"
+
+
+def unusable_history(path: Path, error: OSError) -> str:
+    return f"HAD_STATE_DIR: {path}: {error.strerror}; make it a file that this user may write"
+
+
+def _append_error(path: Path) -> OSError | None:
+    """Try a file that exists. A pipe or a device is not opened, because its reader would notice."""
+    try:
+        if path.is_file() or path.is_dir():
+            os.close(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC))
+    except OSError as error:
+        return error
+    return None
+
+
+def _foreign_address(subject: Subject, name: str, at: tuple[str, int] | None) -> Iterator[str]:
+    if at is None or not is_literal(at[0]) or not subject.is_here:
+        return
+    host, port = at
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as trial:
+            trial.bind((host, 0))
+    except OSError as error:
+        if error.errno == errno.EADDRNOTAVAIL:
+            yield f"{name}: {host}:{port} is not on this machine; name another address, or off"
+
+
+# --- Names and addresses ---
+
+
+def one_member_twice(subject: Subject) -> Iterator[str]:
+    """The daemon finds this in the handshake, and refuses that connection."""
+    found = {name.lower(): ips for name, ips in subject.addresses.items()}
+    if pair := same_member(subject.config.voters, found):
+        yield f"HAD_LIST: {'; '.join(checks.double(*pair))}"
+
+
+def unknown_names(subject: Subject) -> Iterator[str]:
+    """For a member that starts, such a peer is only down. Here it is more often a typing error,
+    which would stay in the list in force.
+    """
+    config = subject.config
+    names = {entry.host for entry in config.voters if not is_literal(entry.host)}
+    members = {entry.host for entry in config.members}
+    for name in sorted(names - subject.addresses.keys() - {config.me.host}):
+        yield (
+            f"{'HAD_LIST' if name in members else 'HAD_WITNESS_LIST'}: {name} does not resolve"
+            " here; correct it, or add it to DNS or /etc/hosts"
+        )
+
+
+def address_of_a_member(subject: Subject) -> Iterator[str]:
+    config = subject.config
+    if (address := config.service_address) is None:
+        return
+    daemons = config.replication.daemons if config.replication else ()
+    literals = {entry.host: (entry.host,) for entry in daemons if is_literal(entry.host)}
+    hosts = {**subject.addresses, **literals}
+    machines = {host: service_address.ips_of(hosts[host]) for host in sorted(hosts)}
+    if owner := service_address.owned_by(address, machines):
+        ip = address.interface.ip
+        whose = "in REPLICATION_LIST" if owner in literals else f"the address of {owner}"
+        yield f"HAD_SERVICE_ADDRESS: {ip} is {whose}; choose a free one"
+
+
+def address_trouble(subject: Subject) -> Iterator[str]:
+    """This is only a warning, because the network may be late at a boot."""
+    address = None if subject.config.witness else subject.config.service_address
+    if address is not None and (trouble := trouble_with(address)):
+        yield trouble
+
+
+def certificate_warnings(subject: Subject) -> Iterator[str]:
+    for pair in subject.key_pairs.values():
+        yield from pair.warnings
+        if ends := tls.expiry_warning(pair.expires_at, time.time()):
+            yield ends
+
+
+# --- STATE_FILE ---
+
+
+def state_paths(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return state_faults.path_faults(spec.roots)
+
+
+def state_of_scheduler(subject: Subject, spec: ReplicationSpec) -> Iterator[str]:
+    yield from (mount.fault for mount in bind_mounts(spec.roots))
+    yield from state_faults.scheduler_faults(subject.config.controllee, spec.roots)
+
+
+def crowded_state(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return state_faults.crowded_state(subject.config.controllee, spec.roots)
+
+
+# --- The list ---
+
+
+def _if_replicated(find: Callable[[Subject, ReplicationSpec], Iterable[str]]) -> Find:
+    return lambda subject: find(subject, spec) if (spec := subject.config.replication) else ()
+
+
+def _of_config(find: Callable[[Config], Iterable[str]]) -> Find:
+    return lambda subject: find(subject.config)
+
+
+CHECKS = (
+    Check(record, Refusal.HAD_START),
+    Check(certificate, Refusal.HAD_START),  # It needs the membership that `record` has read.
+    Check(log_file, Refusal.HAD_START),
+    Check(history_file, Refusal.HAD_START),
+    Check(http_address, Refusal.HAD_START),
+    Check(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
+    Check(_if_replicated(replication_log), Refusal.REPLICATION_START),
+    Check(_if_replicated(replication_key), Refusal.REPLICATION_START),
+    Check(_if_replicated(replication_http_address), Refusal.REPLICATION_START),
+    Check(one_member_twice, Refusal.SECOND_VOTE),
+    Check(address_of_a_member, Refusal.SERVICE_ADDRESS),  # See service_address.py.
+    Check(_if_replicated(state_paths), Refusal.REPLICATION),  # See the replication's SetupWatch.
+    Check(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
+    Check(certificate_warnings),
+    Check(unknown_names),
+    Check(_of_config(missing_arping)),
+    Check(_of_config(place_warnings)),
+    Check(address_trouble),
+    Check(_of_config(missing_guard)),
+    Check(_if_replicated(crowded_state)),
+)
+HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
