@@ -13,7 +13,8 @@ import pytest
 from hadelect.config.service_address import parse
 from hadelect.runtime.address_place import place_of
 from hadelect.runtime.clock import boottime_ms
-from hadelect.runtime.service_address import Holder, rivals_for
+from hadelect.runtime.net.neighbours import ETH_P_ARP, REPLY
+from hadelect.runtime.service_address import ANNOUNCE_AFTER_MS, Holder, rivals_for
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.host import ROOT, Host, Part, environment
@@ -245,6 +246,11 @@ def remembers(client: Host, address: str, last: int) -> None:
     until(lambda: neighbour(client, address) == last, STARTS, lambda: ip(client, "neighbour"))
 
 
+def is_announcement(arp: bytes, address: str) -> bool:
+    """Return whether this is an ARP reply from that address to itself."""
+    return arp[7] == REPLY and arp[14:18] == arp[24:28] == parse(address).packed
+
+
 def never_asks_again(client: Host) -> None:
     for family in ("ipv4", "ipv6"):
         lan.run(*client.inside(), "sysctl", f"net.{family}.neigh.eth0.delay_first_probe_time=600")
@@ -271,8 +277,13 @@ def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
     ip(client, "address", "add", "10.78.0.2/24", "dev", "eth0")
     # Otherwise eth0 answers for the address, too.
     lan.run(*leader.inside(), "sysctl", "net.ipv4.conf.all.arp_ignore=1")
-    lab.start()
-    lab.settled()
+    with lan.socket_in(client.namespace, socket.SOCK_DGRAM, socket.AF_PACKET) as link:
+        link.bind(("eth0", ETH_P_ARP))
+        link.settimeout(STARTS)
+        lab.start()
+        for _ in ANNOUNCE_AFTER_MS:  # Wait until the first announcements are over.
+            while not is_announcement(link.recv(100), users):
+                pass
     never_asks_again(client)
     send_one_packet(client, users)
     ip(leader, "link", "delete", "eth1")
@@ -334,7 +345,10 @@ def test_an_address_that_becomes_fixed_on_the_leader_is_only_a_warning(build: Bu
     lab = started(build)
     leader, before = lab.calm(), lab.ran()
     ip(leader, "address", "add", V4, "dev", "eth0")
-    assert "not ready" not in says(leader, "fixed address")
+    says(leader, "fixed address")
+    # This warning takes two more looks. A leader in trouble would have moved by then.
+    ip(lab.servers[0], "address", "add", V4, "dev", "eth0")
+    says(leader, "more than one machine answers")
     assert (lab.settled(), lab.ran().term) == (leader, before.term)
     leader.end()
     assert V4 in ip(leader, "address", "show")
