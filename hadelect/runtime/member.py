@@ -211,7 +211,7 @@ class Member:
             return None
         unready = self._readiness.teller(unable=True)
         deps = KeeperDeps(self.driver, unready, self._make_way, self.log.warning)
-        return Keeper(address, deps)
+        return Keeper(self.config, deps)
 
     # --- start and stop ------------------------------------------------------------------------
 
