@@ -6,7 +6,8 @@ cannot hold the service address. Once it has handed over, that member looks well
 1. So a leader that leaves because of its trouble stays away for a cooldown. Relapses double it.
 2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
 3. A leader whose scheduler runs makes way only for a member that is ready. If both have made way
-   before, the trouble is probably the same on both, and the scheduler stays where it is.
+   before, the trouble is probably the same on both, and the scheduler stays where it is. A member
+   that leads without trouble for half a cooldown has shown that its own trouble is over.
 4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes over
    counts these crashes, and lets the primary wait.
 """
@@ -36,6 +37,15 @@ def end(state: Draft) -> None:
     state.fitness = replace(state.fitness, controllee="", state="", trouble="", until=None)
 
 
+def watch_leader(rules: Rules, state: Draft) -> None:
+    """Forget that this leader has made way before, once it has led without trouble for a while."""
+    fitness = state.fitness
+    if fitness.unready:
+        state.fitness = replace(fitness, troubled_at=state.now)
+    elif state.now - max(state.since, fitness.troubled_at) >= rules.unfit_cooldown_ms // 2:
+        state.fitness = replace(fitness, has_made_way=False)
+
+
 def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
     """Return why a move would not help against this leader's trouble, or "" if it might."""
     view = state.peer(asked.to) if asked.to in rules.peers else None
@@ -54,6 +64,11 @@ def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
 def on_primary_served(state: Draft) -> None:
     """Note that this leader hands over to the primary now."""
     state.primary = replace(state.primary, served_at=state.now)
+
+
+def on_primary_declined(rules: Rules, state: Draft) -> None:
+    """The scheduler was stopped for the primary in vain. That is not repeated at once."""
+    state.primary = replace(state.primary, waits_until=Millis(state.now + length_ms(rules, 0)))
 
 
 def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:

@@ -69,10 +69,7 @@ def stop_standing(rules: Rules, state: Draft) -> None:
 def refusal_of_leader(rules: Rules, state: State) -> str:
     """Return why a leader cannot be drained, or "" if it can."""
     if to := successor(rules, state):
-        unable = resign.unable_successor(state, to)
-        return resign.move_refusal(rules, state, to) or (
-            unable and f"{unable}; --force moves anyway"
-        )
+        return resign.move_refusal(rules, state, to) or resign.unable_successor(state, to)
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     return (
@@ -127,12 +124,12 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     if is_led_afar and leader_lives(state, state.now):
         return ""
     heads = heads_in_reach(rules, state)
-    drained = [peer.name for peer in heads if peer.standing and peer.standing.drained]
-    if not drained or any(could_lead(rules, state, peer) for peer in heads):
+    leaving = [peer for peer in heads if is_leaving(peer)]
+    if not leaving or any(could_lead(rules, state, peer) for peer in heads if peer not in leaving):
         return ""
     return (
-        f"no other member could lead (drained: {', '.join(drained)}); another `drain` may have been"
-        f" typed at the same moment: see `hadelect status`; {FORCE}"
+        f"no other member could lead (drained or leaving: {', '.join([p.name for p in leaving])});"
+        f" somebody may have typed a command at the same moment: see `hadelect status`; {FORCE}"
     )
 
 
@@ -141,6 +138,11 @@ def heads_in_reach(rules: Rules, state: State) -> list[PeerView]:
     return [p for p in state.peers if p.name in members and reaches(rules, p, state.now)]
 
 
+def is_leaving(peer: PeerView) -> bool:
+    """Return whether this peer is drained, or leads and needs a successor, as at a SIGTERM."""
+    says = peer.standing
+    return says is not None and (says.drained or (says.role is Role.LEADER and says.declines))
+
+
 def could_lead(rules: Rules, state: State, peer: PeerView) -> bool:
-    goes_on = leads(rules, peer, state.now) and not (peer.standing and peer.standing.drained)
-    return goes_on or is_candidate_peer(rules, peer, state.now)
+    return leads(rules, peer, state.now) or is_candidate_peer(rules, peer, state.now)

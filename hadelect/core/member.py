@@ -11,6 +11,7 @@ from hadelect.core import (
     candidate,
     commands,
     controllee,
+    cooldown,
     drain,
     hold,
     leader,
@@ -552,6 +553,8 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
     if late > rules.stall_ms and state.role is not Role.LEADER:
         on_stall(rules, state, late)
     controllee.recover(state)
+    if state.fitness.has_made_way and state.leading is not None and state.leaving is None:
+        cooldown.watch_leader(rules, state)
     report(rules, state)
     match state.role:
         case Role.PRE:

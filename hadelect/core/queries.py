@@ -479,8 +479,10 @@ def waits_because(rules: Rules, state: State) -> str:
 def declines(rules: Rules, state: State) -> bool:
     """Return whether a planned move to this member cannot succeed, however long the leader waits.
 
-    A daemon that is only being restarted is worth waiting for.
+    A standby whose daemon is only being restarted is worth waiting for.
     """
+    if state.ending and state.leading is not None:
+        return True
     copy = state.replica
     refuses_state = copy is not None and bool(
         copy.hindrance or (copy.problem and state.hears_replication)
@@ -759,15 +761,22 @@ def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
 
 
 def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
-    """Return what may lead to two schedulers, and is not shown as a member that is unfit."""
-    twins = [
+    """Return what degrades the pool, and is not shown as a member that is unfit."""
+    faults = [
         peer.twin.because
         for peer in state.peers
         if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now)
     ]
     if state.fitness.foreign and rules.never_leads:
-        return (f"on {rules.me}: {state.fitness.foreign}", *twins)
-    return tuple(twins)
+        faults.append(f"on {rules.me}: {state.fitness.foreign}")
+    if state.leading and state.fitness.unready and state.fitness.has_made_way:
+        faults += [
+            f"the scheduler stays on {rules.me}, because {peer.name} had trouble as leader, too;"
+            f" once that is repaired: `hadelect retry {peer.name}`"
+            for peer in state.peers
+            if peer.standing and peer.standing.has_made_way
+        ]
+    return tuple(faults)
 
 
 def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:

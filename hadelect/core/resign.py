@@ -80,9 +80,10 @@ def continue_resign(rules: Rules, state: Draft) -> None:
         return
     if commands.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
         return
-    if takes_place_back(rules, state, leaving):
+    owes_flush = replica_gate.owes_flush(state, leading)
+    if takes_place_back(rules, state, leaving) and not (owes_flush and takes_copies(rules, state)):
         stand_again(rules, state, leaving)
-    elif replica_gate.owes_flush(state, leading):
+    elif owes_flush:
         replica_gate.flush(rules, state, leaving)
     else:
         resign(rules, state, leaving)
@@ -115,7 +116,8 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
-    if state.now >= state.primary.waits_until and not move_refusal(rules, state, sender):
+    refusal = declined(rules, state, sender) or move_refusal(rules, state, sender)
+    if state.now >= state.primary.waits_until and not refusal:
         cooldown.on_primary_served(state)
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
 
@@ -145,10 +147,13 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     because = declined(rules, state, leaving.successor)
     if not because:
         return
-    other = replica_gate.successor(rules, state)
-    if other is not None and not declined(rules, state, other):
+    other, stays = replica_gate.successor(rules, state), may_stay(rules, state, leaving)
+    is_harmful = stays and (leaving.cause is Cause.PRIMARY or move_refusal(rules, state, other))
+    if other is not None and not is_harmful and not declined(rules, state, other):
         state.leaving = replace(leaving, successor=other)
-    elif may_stay(rules, state, leaving):
+    elif stays:
+        if leaving.cause is Cause.PRIMARY:
+            cooldown.on_primary_declined(rules, state)
         called_off = f"{leaving.successor} cannot take over: {because}"
         state.leaving = replace(leaving, successor=None, called_off=called_off)
     else:
@@ -179,12 +184,23 @@ def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
     return bool(leaving.called_off) and may_stay(rules, state, leaving)
 
 
+def takes_copies(rules: Rules, state: State) -> bool:
+    """Return whether some member could take the last copy now."""
+    reports = [peer.standing for peer in state.peers if reaches(rules, peer, state.now)]
+    copies = [says.replica for says in reports if says and says.replica]
+    return any(
+        not (copy.problem or copy.hindrance or rules.me in dict(copy.unreachable))
+        for copy in copies
+    )
+
+
 def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Resign in our own favour: the supervisor has closed this term. No last copy is made."""
+    """Resign in our own favour: the supervisor has closed this term."""
     assert state.leading is not None
     proof = DeathProof(state.term, rules.me, leaving.secret)
-    unflushed = state.record.planned_end if replica_gate.owes_flush(state, state.leading) else None
-    resign(rules, state, replace(leaving, successor=rules.me, unflushed=unflushed or NO_TERM))
+    if replica_gate.owes_flush(state, state.leading):
+        leaving = replace(leaving, unflushed=state.record.planned_end)
+    resign(rules, state, replace(leaving, successor=rules.me))
     why = logged(Kind.RESIGNED, because=leaving.called_off)
     state.wanted = replace(released_candidacy(Cause.HANDOVER, why, proof), named=True)
     start_candidacy(rules, state)
@@ -240,7 +256,7 @@ def harm_of(rules: Rules, state: State, asked: Handover) -> str:
     if asked.even_if_not_ready:
         return "" if asked.force else leader_refusal(rules, state, to)
     if unable := unable_successor(state, to):
-        return f"{unable}; `hadelect handover --even-if-not-ready` moves all the same"
+        return unable
     return "" if asked.force else move_refusal(rules, state, to)
 
 
@@ -265,7 +281,10 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
 def unable_successor(state: State, to: Name | None) -> str:
     """Return why that member cannot take the service address or the state, or "" if it can."""
     says = state.peer(to).standing if to else None
-    return f"{to} cannot take over: {says.unready_because}" if says and says.is_unable else ""
+    if says is None or not says.is_unable:
+        return ""
+    override = "`hadelect handover --even-if-not-ready` moves all the same"
+    return f"{to} cannot take over: {says.unready_because}; {override}"
 
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:

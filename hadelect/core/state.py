@@ -256,7 +256,8 @@ class Fitness:
     unready: str = ""  # It would be of no use here yet. It may lead all the same, after others.
     is_unable: bool = False  # `unready` says that it cannot take the address or the state.
     trouble: str = ""  # Why it has made way as leader. It is not ready until the cooldown ends.
-    has_made_way: bool = False  # It has done so since its start, or since the last `retry`.
+    has_made_way: bool = False  # It has done so, and has not led without trouble since.
+    troubled_at: Millis = LONG_AGO  # When it last led while it was not ready.
     controllee: str = ""  # Restart limit, failed exec, veto of HAD_PRE_START.
     state: str = ""  # It led, but could not get the newest state from another member.
     until: Millis | None = None  # End of the cooldown; None = until the reason is gone.

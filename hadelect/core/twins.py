@@ -89,13 +89,12 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
     """Begin a change of the agreed configuration if another machine should count."""
     leading, voters = state.leading, config.now.voters
     assert leading is not None
-    can_store = all(peer.machine or not peer.version for peer in state.peers)
     if rules.identity.arbitration is not Arbitration.MAJORITY or len(voters) < FEWEST_VOTERS:
         return
     machines = dict(config.now.machines)
-    for name in voters if can_store else ():
+    for name in voters:
         machine = wanted(rules, state, name, machines.get(name))
-        if machine is not None and machine != machines.get(name):
+        if machine and machine != machines.get(name):
             chosen = tuple({**machines, name: machine}.items())
             change = ConfigChange(replace(config.now, machines=chosen), f"{name} has a twin")
             state.leading = replace(leading, change=change)
@@ -106,6 +105,8 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 def wanted(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
     """Return the machine that should count under this name, or None if nothing should change."""
     reports = [p.standing for p in state.peers if p.standing and reaches(rules, p, state.now)]
+    if counted is None and any(peer.version and not peer.machine for peer in state.peers):
+        return None  # A member of an earlier release would not store it.
     is_reported = any(name in report.twins for report in reports)
     if name == rules.me:
         return rules.machine if is_reported or counted is not None else None
@@ -119,9 +120,11 @@ def wanted(rules: Rules, state: State, name: Name, counted: str | None) -> str |
 
 
 def successor_of_counted(rules: Rules, state: State, view: PeerView) -> str | None:
-    """Return the machine that has called for a lease while the counted one was silent."""
+    """Return the machine that still calls although the counted one has been silent for a lease."""
     twin = view.twin
-    if twin is None or not is_calling(rules, view, state.now) or reaches(rules, view, state.now):
+    if twin is None or not is_calling(rules, view, state.now):
+        return None
+    if twin.at - view.heard_at < rules.lease_ms:
         return None
     has_waited = state.now - max(twin.since, state.since) >= rules.lease_ms
     others_agree = rules.has_majority((rules.me, *reached(rules, state, state.now)))

@@ -368,8 +368,8 @@ class Rules:
         return self.has_majority((self.me,))
 
     def counts_machine(self, name: Name, machine: str) -> bool:
-        """Whether this machine may take part under that name."""
-        return not self.machines or dict(self.machines).get(name, machine) == machine
+        """Whether this machine may take part under that name. An earlier release tells no id."""
+        return not (self.machines and machine) or dict(self.machines).get(name, machine) == machine
 
     def position(self, name: Name) -> int:
         """The place in the voters' list: the lower, the more senior. Others come last."""

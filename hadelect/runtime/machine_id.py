@@ -1,44 +1,38 @@
 """Names this machine, so that the pool can tell two machines under one name apart (core/twins.py).
 
 Nothing on a disk would do: twins boot one image, and a reinstalled machine must stay the same one.
-So the id comes from the hardware. If it changes, the pool sees a new machine and accepts it.
+So the id comes from a network card. If it changes, the pool sees a new machine and accepts it.
 """
 
-import contextlib
 import hashlib
-import os
+from collections.abc import Sequence
 from functools import cache
-from pathlib import Path
 
 from hadelect.supervisor import netlink
 
 DIGITS = 12
-BOARD = Path("/sys/class/dmi/id/product_uuid")  # Only root can read it.
 LOCALLY_ASSIGNED = 0x02  # In the first byte of a hardware address.
-ETHERNET = 1
+PORT_BYTES = 8  # Only the end of an InfiniBand address stays the same after a reboot.
 
 
 @cache
-def machine_id(state_dir: Path) -> str:
-    """Return the id. `state_dir` tells apart two members that share one machine."""
-    parts = [os.fsencode(state_dir)]
-    with contextlib.suppress(OSError):
-        parts.append(BOARD.read_bytes())
-    with contextlib.suppress(OSError):
-        parts += lasting_addresses(netlink.devices())
-    return hashlib.sha256(b"\0".join(parts)).hexdigest()[:DIGITS]
+def machine_id() -> str:
+    try:
+        address = lasting_address(netlink.devices())
+    except OSError:
+        address = b""
+    return hashlib.sha256(address).hexdigest()[:DIGITS]
 
 
-def lasting_addresses(devices: list[netlink.Device]) -> list[bytes]:
-    """Return the hardware addresses that a reboot does not change.
+def lasting_address(devices: Sequence[netlink.Device]) -> bytes:
+    """Return the hardware address that is least likely to change.
 
-    Bridges and containers get random addresses, which are marked as locally assigned. So are those
-    of many virtual machines. There the first device is the virtual card.
+    A card has a permanent address, also while it is part of a bond. Bridges, bonds and VLANs have
+    none. An address from the card's maker comes before one that a hypervisor or a BMC has chosen.
+    A container has no card at all, so there the first device must do.
     """
-    cards = sorted((one for one in devices if any(one.hardware)), key=lambda one: one.index)
-    burned_in = {
-        one.hardware
-        for one in cards
-        if one.kind == ETHERNET and not one.hardware[0] & LOCALLY_ASSIGNED
-    }
-    return sorted(burned_in) or [one.hardware for one in cards[:1]]
+    cards = [one.permanent[-PORT_BYTES:] for one in devices if any(one.permanent)]
+    if cards:
+        return min(cards, key=lambda address: (address[0] & LOCALLY_ASSIGNED, address))
+    in_order = sorted(devices, key=lambda one: one.index)
+    return next((one.hardware for one in in_order if any(one.hardware)), b"")

@@ -108,7 +108,7 @@ def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
         rules = rules_of(config)
     else:
         rules = rules_of(config, voters.members, voters.witnesses)
-    return replace(rules, machine=machine_id(config.state_dir))
+    return replace(rules, machine=machine_id())
 
 
 def _address(name: str) -> Address:

@@ -19,7 +19,7 @@ LONGEST_SECONDS = 30  # Of our lifetimes. A DHCP client renews its own much earl
 
 _ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22
 _REQUEST, _ACK, _DUMP, _CREATE_OR_REPLACE = 0x1, 0x4, 0x300, 0x500
-_IFLA_ADDRESS, _IFLA_BROADCAST, _IFLA_NAME = 1, 2, 3
+_IFLA_ADDRESS, _IFLA_BROADCAST, _IFLA_NAME, _IFLA_PERM_ADDRESS = 1, 2, 3, 54
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 6, 8
 _NO_DAD, _NO_PREFIX_ROUTE = 0x2, 0x200
 _UP_WITH_CARRIER = 0x10001
@@ -27,7 +27,7 @@ _HEADER, _LINK, _ADDRESS = struct.Struct("IHHII"), struct.Struct("BxHiII"), stru
 
 
 class Device:
-    __slots__ = ("broadcast", "hardware", "index", "is_up", "kind", "name")
+    __slots__ = ("broadcast", "hardware", "index", "is_up", "kind", "name", "permanent")
 
     def __init__(self, message: bytes) -> None:
         _, kind, index, flags, _ = _LINK.unpack_from(message)
@@ -37,6 +37,7 @@ class Device:
         self.name = os.fsdecode(found[_IFLA_NAME].rstrip(b"\0"))
         self.is_up: bool = flags & _UP_WITH_CARRIER == _UP_WITH_CARRIER
         self.hardware = found.get(_IFLA_ADDRESS, b"")
+        self.permanent = found.get(_IFLA_PERM_ADDRESS, b"")  # Only a card has one.
         self.broadcast = found.get(_IFLA_BROADCAST, b"")
 
 

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, Report, StateReply
 from hadelect.core.queries import standing_of
 from hadelect.core.vocabulary import Hold, Millis, Role, Term
-from tests.core.member import A, B, C, Member, of, rules_of, sent, standing
+from tests.core.member import A, B, C, Member, leader_of, of, rules_of, sent, standing
 from tests.core.test_pool_config import config_of
 
 DRAIN = Drain(1, drained=True, because="kernel")
@@ -39,7 +39,7 @@ def test_it_refuses_when_the_leader_is_being_drained_too():
     member = asking()
     (answer,) = reply(member, A, **LEADS, drained=True)
     assert not answer.ok
-    assert f"no other member could lead (drained: {A})" in answer.text
+    assert f"no other member could lead (drained or leaving: {A})" in answer.text
     assert not standing_of(member.rules, member.state, member.now).drained
 
 
@@ -88,3 +88,11 @@ def test_the_holder_of_a_pause_is_not_drained_before_it_leads():
     (answer,) = of(Member(rules_of(B), Record(config=held), ready=False).feed(DRAIN), Answer)
     assert not answer.ok
     assert "hadelect resume" in answer.text
+
+
+def test_it_refuses_while_the_leader_is_being_stopped():
+    leader = leader_of(rules_of(members=(A, B)), B)
+    leader.feed(Shutdown("SIGTERM"))
+    member = asking()
+    says = standing_of(leader.rules, leader.state, leader.now)
+    assert not of(member.hear(A, StateReply(member.now, says)), Answer)[0].ok

@@ -17,7 +17,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report, Resign
 from hadelect.core.queries import best_successor, declines, standing_of
 from hadelect.core.resign import handover_warning
-from hadelect.core.vocabulary import Arbitration, CommandKind, Role
+from hadelect.core.vocabulary import Arbitration, CommandKind, Millis, Outcome, Role
 from tests.core import test_replica_gate as gate
 from tests.core.member import (
     A,
@@ -130,12 +130,46 @@ def test_without_another_successor_the_leader_stands_again():
     assert leader.role() is Role.ELECTION
 
 
-def test_the_wait_for_the_last_copy_ends_at_once():
+def flushing():
     leader = gate.leaving()
     assert of(leader.feed(gate.dead(leader)), Run)[0].errand is CommandKind.FLUSH_STATE
+    return leader
+
+
+def test_the_wait_for_the_last_copy_ends_at_once_if_nobody_can_take_it():
+    leader = flushing()
     ack(leader, C, fit=False)
-    ack(leader, B, **UNABLE)
+    ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem="no room"))
     assert leader.role() is Role.ELECTION
+
+
+def test_a_member_without_the_address_still_gets_the_last_copy():
+    leader = flushing()
+    ack(leader, C, fit=False)
+    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5))
+    assert [run.errand for run in of(told, Run)] == [CommandKind.FLUSH_STATE]
+    gate.ended(leader, Outcome.DONE)
+    assert leader.role() is Role.ELECTION
+
+
+def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
+    leader = flushing()
+    ack(leader, C, replica=gate.copy_of(5, unreachable=((A, "no route"),)))
+    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem="no room"))
+    assert [word.successor for word in sent(told, Resign, C)] == [A]
+
+
+def test_a_primary_that_declines_stops_the_scheduler_only_once():
+    leader = leader_of(replace(rules_of(B), use_primary=True), C)
+    asks = AskHandover(leader.state.term, "the primary is back")
+    ack(leader, A, **UNABLE)
+    leader.hear(A, asks)
+    assert leader.state.leaving is None, "its last report counts"
+    ack(leader, A)
+    leader.hear(A, asks)
+    ack(leader, A, **UNABLE)
+    assert leader.state.leaving.called_off
+    assert leader.state.primary.waits_until == leader.now + 360_000
 
 
 def test_a_member_declines_for_a_full_disk_but_not_for_a_daemon_that_restarts():
@@ -176,6 +210,22 @@ def test_a_move_that_would_not_help_is_not_made(to, says, refusal):
     leader.state = replace(leader.state, fitness=replace(leader.state.fitness, has_made_way=True))
     ack(leader, B, **says)
     assert refusal in answer_to(leader, MakeWay(1, to, NO_DEVICE)).text
+
+
+def test_a_leader_without_trouble_forgets_that_it_has_made_way():
+    """While the trouble lasts, `status` says why the scheduler stays."""
+    leader = leader_of(replace(TWO_HEADS, unfit_cooldown_ms=Millis(4000)), B)
+    leader.state = replace(leader.state, fitness=replace(leader.state.fitness, has_made_way=True))
+    leader.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
+    keep_leading(leader, 3000, B)
+    ack(leader, B, has_made_way=True)
+    (fault,) = standing_of(leader.rules, leader.state, leader.now).faults
+    assert f"`hadelect retry {B}`" in fault
+    leader.feed(ReadinessChanged(""))
+    keep_leading(leader, 1000, B)
+    assert leader.state.fitness.has_made_way
+    keep_leading(leader, 2000, B)
+    assert not leader.state.fitness.has_made_way
 
 
 def test_a_member_in_its_cooldown_stands_only_if_nobody_else_can():

@@ -127,7 +127,7 @@ def test_a_silent_machine_stays_counted_while_no_other_one_calls():
     for _ in range(60):
         leader.wait(500)
         ack(leader, B, hears=(A,))
-    assert counted(leader) == {C: "c"}
+        assert leader.state.leading.change is None
 
 
 def test_what_the_other_machine_says_is_not_heard():
@@ -172,3 +172,11 @@ def test_a_witness_reports_a_scheduler_that_it_finds():
     witness = Member(rules_of(C, members=(A, B), witnesses=(C,)))
     witness.feed(ForeignControllee("slurmctld runs as pid 7"))
     assert says(witness).faults == (f"on {C}: slurmctld runs as pid 7",)
+
+
+def test_a_member_that_goes_back_to_an_earlier_release_still_counts():
+    leader = pinned()
+    assert not twins.objection(rules_in_force(RULES, leader.state), C, hello(""))
+    leader.hear(B, hello("", life="old"))
+    only_the_twin_calls(leader, hears=(A,))
+    assert leader.state.leading.change is not None, "it does not keep a new machine out"

@@ -7,12 +7,13 @@ one may give the scheduler back once, because a member that it took for well has
 from collections import Counter
 from random import Random
 
-from hadelect.core.events import MakeWay, Retry
+from hadelect.core.events import MakeWay, ReadinessChanged, Retry
 from hadelect.core.vocabulary import Name, Term
 from tests.simulator.machine import Machine
 from tests.simulator.world import World
 
 LOOK_MS = 200
+NO_ADDRESS = "it cannot hold the service address"
 TROUBLED = "rounds with trouble on leaders"
 
 
@@ -20,9 +21,15 @@ def loses_address(machine: Machine) -> None:
     """Ask to make way for each other member in turn, as the keeper of the service address does."""
     daemon = machine.daemon
     assert daemon is not None
+    daemon.run(daemon.feed, ReadinessChanged(NO_ADDRESS, is_unable=True))
     for name in daemon.rules.identity.members:
         if name != machine.name and daemon.state.leading and not daemon.state.leaving:
-            daemon.run(daemon.feed, MakeWay(0, name, "it cannot hold the service address"))
+            daemon.run(daemon.feed, MakeWay(0, name, NO_ADDRESS))
+
+
+def seems_well(machine: Machine) -> None:
+    if machine.daemon is not None and machine.daemon.state.fitness.unready:
+        machine.daemon.run(machine.daemon.feed, ReadinessChanged(""))
 
 
 TROUBLES = (loses_address, Machine.controllee_exits)
@@ -43,8 +50,11 @@ def trouble_on_leaders(world: World, dice: Random) -> None:
                 terms[machine.tree.term] = machine.name
                 if machine.name in troubled:
                     trouble(machine)
+            else:
+                seems_well(machine)
         world.run_for(LOOK_MS)
     if len(terms) > len(set(terms.values())) + (len(troubled) == len(heads)):
         world.referees.broken(f"the scheduler moves in circles: {Counter(terms.values())}")
     for machine in world.machines.values():
+        seems_well(machine)
         machine.command(Retry(0, "the trouble is repaired"))
