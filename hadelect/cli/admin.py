@@ -168,7 +168,8 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
 @click.option(
     "--even-if-not-ready",
     is_flag=True,
-    help="Although the other member cannot take the service address or the state.",
+    help="Although the other member cannot take the service address or the state. The scheduler"
+    " may then move back by itself.",
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.

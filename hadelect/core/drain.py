@@ -53,7 +53,7 @@ def carry_out(rules: Rules, state: Draft, asked: Drain) -> None:
     if asked.drained and state.leading is not None and state.leaving is None:
         because = f"drained: {asked.because}"
         leaving = ResignState(successor(rules, state), Cause.HANDOVER, because, asked.id)
-        resign.begin_resign(rules, state, leaving)
+        resign.begin_resign(rules, state, replace(leaving, is_drain=not asked.force))
         return
     state.answer(asked.id, f"{rules.me} is {'drained' if asked.drained else 'undrained'}", ok=True)
     if asked.drained:
@@ -69,7 +69,8 @@ def stop_standing(rules: Rules, state: Draft) -> None:
 def refusal_of_leader(rules: Rules, state: State) -> str:
     """Return why a leader cannot be drained, or "" if it can."""
     if to := successor(rules, state):
-        return resign.move_refusal(rules, state, to) or resign.unable_successor(state, to)
+        unable = resign.unable_successor(state, to, override="drain --force")
+        return resign.move_refusal(rules, state, to) or unable
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     return (
@@ -127,9 +128,10 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     leaving = [peer for peer in heads if is_leaving(peer)]
     if not leaving or any(could_lead(rules, state, peer) for peer in heads if peer not in leaving):
         return ""
+    names = ", ".join([peer.name for peer in leaving])
     return (
-        f"no other member could lead (drained or leaving: {', '.join([p.name for p in leaving])});"
-        f" somebody may have typed a command at the same moment: see `hadelect status`; {FORCE}"
+        f"no other member could lead (drained, stopping or in trouble: {names});"
+        f" `hadelect status` shows which; {FORCE}"
     )
 
 

@@ -105,7 +105,7 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
 
 def refusal_of_leader(rules: Rules, state: State) -> str:
     if state.leaving is not None:
-        return f"it is leaving: {state.leaving.because}"
+        return f"the leader is leaving: {state.leaving.because}"
     return state.fitness.store or change_under_way(rules, state)
 
 

@@ -435,7 +435,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     if leading is None:
         return f"{rules.me} does not lead; ask {state.leader or 'the leader, once there is one'}"
     if state.leaving is not None:
-        return f"it is leaving: {state.leaving.because}"
+        return f"the leader is leaving: {state.leaving.because}"
     if under_way := change_under_way(rules, state):
         return under_way
     assert config is not None

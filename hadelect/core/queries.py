@@ -769,6 +769,10 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
     ]
     if state.fitness.foreign and rules.never_leads:
         faults.append(f"on {rules.me}: {state.fitness.foreign}")
+    if state.leading and state.fitness.is_unable and not why_stopped(state):
+        faults.append(
+            f"{rules.me} leads, but its scheduler is of no use there: {state.fitness.unready}"
+        )
     if state.leading and state.fitness.unready and state.fitness.has_made_way:
         faults += [
             f"the scheduler stays on {rules.me}, because {peer.name} had trouble as leader, too;"

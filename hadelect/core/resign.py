@@ -44,6 +44,8 @@ from hadelect.core.vocabulary import (
     Rules,
 )
 
+EVEN_IF_NOT_READY = "handover --even-if-not-ready"
+
 # --- The leader's side ---
 
 
@@ -155,7 +157,10 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
         if leaving.cause is Cause.PRIMARY:
             cooldown.on_primary_declined(rules, state)
         called_off = f"{leaving.successor} cannot take over: {because}"
-        state.leaving = replace(leaving, successor=None, called_off=called_off)
+        if leaving.is_drain:
+            state.persist(replace(state.record, drained=False, drained_because=""))
+            state.log(Kind.UNDRAINED, because=called_off)
+        state.leaving = replace(leaving, successor=None, called_off=called_off, is_drain=False)
     else:
         return  # Our last copy is better there than nowhere.
     state.warn(Kind.SUCCESSOR_DECLINES, successor=leaving.successor, because=because)
@@ -176,7 +181,8 @@ def declined(rules: Rules, state: State, name: Name) -> str:
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
     """Return whether this leader could go on if its move is called off."""
-    must_go = state.ending or state.record.drained or barred_because(rules, state)
+    is_drained = state.record.drained and not leaving.is_drain
+    must_go = state.ending or is_drained or barred_because(rules, state)
     return leaving.cause in (Cause.HANDOVER, Cause.PRIMARY) and not must_go
 
 
@@ -278,13 +284,12 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
     return replica_gate.flush_refusal(rules, state, to)
 
 
-def unable_successor(state: State, to: Name | None) -> str:
+def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
     """Return why that member cannot take the service address or the state, or "" if it can."""
     says = state.peer(to).standing if to else None
     if says is None or not says.is_unable:
         return ""
-    override = "`hadelect handover --even-if-not-ready` moves all the same"
-    return f"{to} cannot take over: {says.unready_because}; {override}"
+    return f"{to} cannot take over: {says.unready_because}; `hadelect {override}` moves anyway"
 
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:

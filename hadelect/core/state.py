@@ -223,6 +223,7 @@ class ResignState:
     secret: str = ""  # Known already; Resign waits for HAD_POST_STOP.
     unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in Resign.
     insists: bool = False  # The operator wants this successor, even if it cannot take over.
+    is_drain: bool = False  # A drain without --force. It is taken back if it is called off.
     called_off: str = ""  # Why the successor cannot take over, if no other member could either.
 
 

@@ -456,7 +456,7 @@ def may_belong_elsewhere(peer: str, why: str) -> str:
     return (
         f"{peer} may run the scheduler: {why}. To join that pool, run `hadelect init --force --from"
         " FILE` here with the file that was made there for this machine, and restart hadelect-had."
-        f" If {peer} is the wrong one, stop hadelect there"
+        f" If {peer} is the wrong one, run `systemctl disable --now hadelect-had` there"
     )
 
 

@@ -13,9 +13,9 @@ from hadelect.supervisor import netlink
 
 NET_ADMIN_AND_RAW = 1 << 12 | 1 << 13
 FIXED = (
-    "this machine has it as a fixed address, which hadelect cannot move: choose a free one, or"
-    " remove it with `ip address delete` and from whatever adds it (the network's configuration,"
-    " or Slurm's SlurmctldPrimaryOnProg)"
+    "this machine has it as a fixed address, which hadelect cannot move: choose a free one. Only if"
+    " it is not this machine's own address, remove it with `ip address delete` and from whatever"
+    " adds it (the network's configuration, or Slurm's SlurmctldPrimaryOnProg)"
 )
 
 

@@ -134,7 +134,22 @@ def history_file(subject: Subject) -> Iterable[str]:
 
 
 def http_address(subject: Subject) -> Iterable[str]:
-    return _foreign_address(subject, "HAD_HTTP_ADDRESS", subject.config.http_address)
+    config = subject.config
+    if config.http_is_asked and config.http_address in {
+        ("", config.me.port),
+        (config.me.host, config.me.port),
+    }:
+        return [f"HAD_HTTP_ADDRESS: {config.me.port} is this member's own port; name another one"]
+    return _foreign_address(subject, "HAD_HTTP_ADDRESS", config.http_address)
+
+
+def control_socket(subject: Subject) -> Iterator[str]:
+    """The daemon makes HAD_STATE_DIR, but no other directory."""
+    path, made = subject.config.control_socket, subject.config.state_dir
+    if subject.is_here and path.is_dir():
+        yield f"HAD_CONTROL_SOCKET: {path} is a directory; name a socket in it"
+    elif subject.is_here and not (path.parent.is_dir() or made.is_relative_to(path.parent)):
+        yield f"HAD_CONTROL_SOCKET: {path.parent} does not exist; make it, or name another path"
 
 
 def replication_certificate(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
@@ -286,6 +301,7 @@ CHECKS = (
     Check(log_file, Refusal.HAD_START),
     Check(history_file, Refusal.HAD_START),
     Check(http_address, Refusal.HAD_START),
+    Check(control_socket, Refusal.HAD_START),
     Check(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
     Check(_if_replicated(replication_log), Refusal.REPLICATION_START),
     Check(_if_replicated(replication_key), Refusal.REPLICATION_START),

@@ -71,7 +71,10 @@ class Authority:
         for cert in certificates_in(trusted):
             if cert.public_key() == key.public_key():
                 return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))  # Other machines get this.
-        raise SetupError("the key is of no authority in HAD_TLS_CA; name the right one: --ca-key")
+        raise SetupError(
+            "the key is of no authority in HAD_TLS_CA; it may be left from an earlier pool. Run"
+            " this where the first init ran, or give `hadelect certs` the right key: --ca-key"
+        )
 
     @property
     def key_pem(self) -> bytes:

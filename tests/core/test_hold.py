@@ -236,7 +236,7 @@ def test_what_is_refused():
     assert "does not lead" in refused(standby, HoldPool(1, PAUSE, "why"))
     leader = agreed(rules_of(), B, C)
     leader.feed(Handover(4, B, "why"))
-    assert "it is leaving" in refused(leader, HoldPool(5, PAUSE, "why"))
+    assert "the leader is leaving" in refused(leader, HoldPool(5, PAUSE, "why"))
 
 
 def test_a_pause_does_not_end_beside_a_scheduler_that_was_started_by_hand():

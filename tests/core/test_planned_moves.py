@@ -130,6 +130,16 @@ def test_without_another_successor_the_leader_stands_again():
     assert leader.role() is Role.ELECTION
 
 
+@pytest.mark.parametrize(("force", "successor"), [(False, A), (True, B)])
+def test_a_drain_is_taken_back_unless_it_was_forced(force, successor):
+    leader = leader_of(TWO_HEADS, B)
+    leader.feed(Drain(1, True, "kernel", force))
+    ack(leader, B, **UNABLE)
+    told = leader.feed(dead(64))
+    assert [word.successor for word in sent(told, Resign, B)] == [successor]
+    assert of(told, Answer)[0].ok == leader.state.record.drained == force
+
+
 def flushing():
     leader = gate.leaving()
     assert of(leader.feed(gate.dead(leader)), Run)[0].errand is CommandKind.FLUSH_STATE
@@ -219,8 +229,9 @@ def test_a_leader_without_trouble_forgets_that_it_has_made_way():
     leader.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
     keep_leading(leader, 3000, B)
     ack(leader, B, has_made_way=True)
-    (fault,) = standing_of(leader.rules, leader.state, leader.now).faults
-    assert f"`hadelect retry {B}`" in fault
+    trouble, advice = standing_of(leader.rules, leader.state, leader.now).faults
+    assert NO_DEVICE in trouble
+    assert f"`hadelect retry {B}`" in advice
     leader.feed(ReadinessChanged(""))
     keep_leading(leader, 1000, B)
     assert leader.state.fitness.has_made_way

@@ -271,7 +271,7 @@ def test_why_a_change_is_refused():
     leader.feed(order(leader, A, B))
     assert refusal(order(leader, A)) == f"a change is under way; it waits for {B} {C}"
     leader.feed(Shutdown("an operator asks"))
-    assert refusal(order(leader, A)).startswith("it is leaving")
+    assert refusal(order(leader, A)).startswith("the leader is leaving")
     follower = Member(rules_of(), Record(clean=True, config=config_of(A, B, C)))
     assert "does not lead" in of(follower.feed(order(follower, A)), Answer)[0].text
 

@@ -76,6 +76,12 @@ class Machine:
     def foreign_http_address(self) -> None:
         self.settings["HAD_HTTP_ADDRESS"] = "192.0.2.77:9460"
 
+    def http_on_its_own_port(self) -> None:
+        self.settings["HAD_HTTP_ADDRESS"] = f":{self.ports[0]}"
+
+    def socket_without_directory(self) -> None:
+        self.settings["HAD_CONTROL_SOCKET"] = self.home / "nowhere/control.sock"
+
     def certificate_lacks_the_replication_host(self) -> None:
         tls = certify(self.home, "IP:127.0.0.1", 30)
         self.settings |= {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
@@ -112,6 +118,8 @@ def machine(tmp_path: Path) -> Machine:
         (Machine.not_in_the_list_in_force, Refusal.HAD_START),
         (Machine.history_is_a_directory, Refusal.HAD_START),
         (Machine.foreign_http_address, Refusal.HAD_START),
+        (Machine.http_on_its_own_port, Refusal.HAD_START),
+        (Machine.socket_without_directory, Refusal.HAD_START),
         (Machine.certificate_lacks_the_replication_host, Refusal.REPLICATION_START),
         (Machine.one_member_twice, Refusal.SECOND_VOTE),
         (Machine.address_of_a_member, Refusal.SERVICE_ADDRESS),

@@ -70,6 +70,8 @@ UNANSWERED = 0.75  # Heartbeats without an answer to our Alive: the stream is si
 MISSED = 3.5  # The same for the leader's Alives. More, so that the leader notices first.
 SECOND_LOOK = 0.1  # Heartbeats until the second check.
 KNOCK_SECONDS = 1.0
+KNOCK_AGAIN_SECONDS = 10.0
+MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
 OTHER_TLS = {
     Found.WITHOUT_TLS: "a hadelect answers there without TLS",
     Found.OTHER_AUTHORITY: "TLS handshake failed: a hadelect of another authority answers",
@@ -127,6 +129,7 @@ class Link:
         self._was_silent = False  # For a lease, at the last `look`.
         # For log and status.
         self.trouble: Trouble | None = None  # The kind of problem that was logged last.
+        self._refuser = (0.0, "")  # Until when the result of the last knock is used, and that.
         self._because = ""  # Why the last stream ended, or the last attempt failed.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
@@ -269,11 +272,12 @@ class Link:
     async def _who_refuses(self, endpoint: Endpoint) -> str:
         """After a failed handshake, tell the core if a hadelect runs there. Return that in words.
 
-        Only a member that has never been part of the pool needs to know.
+        A member that has never been part of the pool must know at once. The others only say it.
         """
-        local = self._local
-        if local.hello().config is not None:
-            return ""
+        local, now = self._local, asyncio.get_running_loop().time()
+        if local.hello().config is not None and now < self._refuser[0]:
+            return self._refuser[1]
+        self._refuser = (now + KNOCK_AGAIN_SECONDS, "")
         authority = local.tls.authority if local.tls else None
         try:
             found = await in_a_daemon_thread(
@@ -287,7 +291,8 @@ class Link:
             OTHER_TLS[found] if local.tls else "a hadelect answers there with TLS, we have none"
         )
         local.listener.hear(HandshakeFailed(self.name, because))
-        return because
+        self._refuser = (now + KNOCK_AGAIN_SECONDS, f"{because}; {MAY_RUN_ONE}")
+        return self._refuser[1]
 
     def check_certificate(self, context: Any) -> None:
         """With TLS, refuse a caller with another host's certificate. Raises HandshakeRefused."""
