@@ -180,8 +180,12 @@ def declined(rules: Rules, state: State, name: Name) -> str:
 
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether this leader could go on if its move is called off."""
-    is_drained = state.record.drained and not leaving.is_drain
+    """Return whether this leader could go on if its move is called off.
+
+    A drain does not give way to the successor's drain. The successor refuses its own (drain.py).
+    """
+    says = state.peer(leaving.successor).standing if leaving.successor else None
+    is_drained = state.record.drained and not (leaving.is_drain and says and says.declines)
     must_go = state.ending or is_drained or barred_because(rules, state)
     return leaving.cause in (Cause.HANDOVER, Cause.PRIMARY) and not must_go
 

@@ -140,6 +140,13 @@ def test_a_drain_is_taken_back_unless_it_was_forced(force, successor):
     assert of(told, Answer)[0].ok == leader.state.record.drained == force
 
 
+def test_of_two_drains_that_of_the_leader_goes_on():
+    leader = leader_of(TWO_HEADS, B)
+    leader.feed(Drain(1, True, "kernel"))
+    ack(leader, B, drained=True)
+    assert of(leader.feed(dead(64)), Answer)[0].ok
+
+
 def flushing():
     leader = gate.leaving()
     assert of(leader.feed(gate.dead(leader)), Run)[0].errand is CommandKind.FLUSH_STATE
