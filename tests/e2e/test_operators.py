@@ -237,6 +237,7 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     lab.never_two()
 
 
+@proves("foreign_controllee", mode="majority")
 def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
     """The witness is the former head node. Somebody types `./scheduler` there."""
     lab = build(Pool("majority", witnesses=1))

@@ -143,7 +143,8 @@ class Referees:
         won_by = self._won_by.get(init.term)
         if LOCK in voters and not (won_by and won_by.elects_itself):
             return LOCK in forgot
-        in_both = [name for name in voters if name in self._votes.get(init.term, {})]
+        # A term that a pool has forgotten may be used again. Its earlier votes do not count.
+        in_both = [name for name in voters if self._voted_at.get((init.term, name), -1) >= since]
         # Without a common voter, the two terms were won under different configurations.
         return all(name in forgot for name in in_both) if in_both else bool(forgot)
 
