@@ -6,6 +6,7 @@ They are on one bridge in a network namespace of its own, with no route out. Nee
 import contextlib
 import fcntl
 import os
+import re
 import secrets
 import signal
 import struct
@@ -106,10 +107,13 @@ class Machine:
         self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
 
     def _find_init(self) -> int | None:
-        with contextlib.suppress(OSError, ValueError):
-            return min(
-                map(int, (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split())
-            )
+        """Its children are in the same scope for a moment, and may have lower pids."""
+        with contextlib.suppress(OSError):
+            for pid in (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split():
+                if re.search(
+                    r"^NSpid:.*\t1$", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE
+                ):
+                    return int(pid)
         return None
 
     def reboot(self) -> None:
