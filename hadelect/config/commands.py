@@ -14,8 +14,6 @@ from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
 ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
-PROBE_SUFFIXES = ("_INTERVAL", "_TIMEOUT", "_FAILURES")
-MODULE_PROBE_SECONDS = 40.0  # A busy scheduler makes its users wait half a minute, too.
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 # The probe for condor_negotiator: it ends as soon as the kernel has run that process. A question
@@ -67,15 +65,7 @@ def check_of(settings: Settings) -> CheckSpec:
     if has_built_in_probe(settings):
         return NEGOTIATOR_CHECKS
     probe = f"{settings.controllee}_CHECK"
-    interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
-    if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
-        return CheckSpec(settings.seconds(interval), settings.count(failures))
-
-    def seconds(name: str) -> float:
-        return settings.seconds(name) if settings.is_set(name) else MODULE_PROBE_SECONDS
-
-    is_tuned = any(map(settings.is_set, names))
-    return CheckSpec(seconds(interval), settings.count(failures), seconds(timeout), is_tuned)
+    return CheckSpec(settings.seconds(f"{probe}_INTERVAL"), settings.count(f"{probe}_FAILURES"))
 
 
 def ready_of(settings: Settings) -> ErrandSpec | None:
@@ -120,7 +110,7 @@ def _probe(settings: Settings, config: Config) -> None:
     probe = dict(config.errands).get("CHECK")
     name = f"{settings.controllee}_CHECK"
     if probe is None or has_built_in_probe(settings):
-        for suffix in () if config.scheduler else PROBE_SUFFIXES:
+        for suffix in ("_INTERVAL", "_TIMEOUT", "_FAILURES"):
             if settings.is_set(name + suffix) and not config.witness and not settings.text(name):
                 settings.warn(name + suffix, f"has no effect without {name}", f"set {name}")
         return

@@ -52,7 +52,6 @@ class What(Enum):
     REPLICATION = "replication"
     CLOCKS = "clocks"
     PAUSED = "paused"
-    JOBS_LOST = "jobs_lost"
 
 
 CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FAILED)
@@ -337,9 +336,6 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             what, subject = What.HOOK, f"{event.member} {event.other}"
         elif event.kind is Mark.STATE_LOST:
             what = What.REPLICATION
-        elif event.kind is Mark.JOBS_LOST:  # Each loss is announced.
-            what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
-            text += "; `hadelect lost` names them"
         elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
             what, text = What.UNFIT, f"{event.member} gave up its place as leader: {event.text}"
         else:

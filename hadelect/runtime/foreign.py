@@ -7,7 +7,7 @@ by its own service, and condor_had at a peer's address.
 3. A program that runs all kinds of things (a shell, Python, `sleep`) counts only with the same
    arguments. A script counts by its own path.
 4. A process counts only if it belongs to root or to the scheduler's user, and if it may use this
-   pool's configuration or state (schedulers/instance.py).
+   pool's configuration or state (config/scheduler_instance.py).
 5. A witness looks, too. It may be the former head node, whose old service is still enabled.
 """
 
@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec
+from hadelect.config.scheduler_instance import PoolScheduler, Process
 from hadelect.core.events import ForeignControllee
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
@@ -29,7 +30,6 @@ from hadelect.core.vocabulary import Name
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Observer
 from hadelect.runtime.threads import in_a_daemon_thread
-from hadelect.schedulers.instance import PoolScheduler, Process
 from hadelect.supervisor.linux import start_time
 
 GENERAL = re.compile(

@@ -176,7 +176,7 @@ def rules_of(
         restart_limit=config.restart_limit,
         restart_window_ms=millis(config.restart_window),
         unfit_cooldown_ms=millis(config.unfit_cooldown),
-        errands=errands_of(config),
+        errands=tuple(CommandKind(key) for key, _ in config.errands),
         check_interval_ms=millis(config.check.interval),
         check_failures=config.check.failures,
         check_digest=check_digest(config),
@@ -185,19 +185,6 @@ def rules_of(
         max_lag_ms=millis(config.replication.max_lag if config.replication else config.max_lag),
     )
     return with_short_waits(rules)
-
-
-def errands_of(config: Config) -> tuple[CommandKind, ...]:
-    """The steps of a scheduler's module are run as parts of these hooks (service/errands.py)."""
-    kinds = [CommandKind(key) for key, _ in config.errands]
-    if config.scheduler and not config.witness:
-        kinds += [
-            CommandKind.PRE_START,
-            CommandKind.PRE_STOP,
-            CommandKind.POST_STOP,
-            CommandKind.CHECK,
-        ]
-    return tuple(dict.fromkeys(kinds))
 
 
 _SALT = secrets.token_bytes(16)  # Per process: a recorded digest does not help to guess.

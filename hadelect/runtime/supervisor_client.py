@@ -452,7 +452,6 @@ class SupervisorClient:
         self.errands = Errands(self._send, on_event, on_output)
         self.fence_kind = ""  # namespace, cgroup, subreaper, none (a witness); "" = not ready.
         self.init_pid = 0
-        self.prelude: tuple[str, ...] = ()  # The next start runs this command first.
 
     # --- commands ---
 
@@ -490,8 +489,7 @@ class SupervisorClient:
         if self._program:
             self.errands.probe_as(self._program)
         self._expect(effect.deadline)
-        prelude, self.prelude = {"prelude": list(self.prelude)} if self.prelude else {}, ()
-        self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
+        self._send({"do": "start", "term": effect.term, "deadline": effect.deadline})
 
     def extend(self, effect: Extend) -> None:
         if self._ending:

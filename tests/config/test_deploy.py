@@ -18,7 +18,7 @@ DEPLOY = ROOT / "deploy"
 
 
 def test_slurm(tmp_path: Path) -> None:
-    """The example with scripts, on a head node where everything is installed."""
+    """deploy/slurm/hadelect.conf, on a head node where everything is installed."""
     installed = [
         "HAD_MEMBER=cm1:51450",
         f"LIBEXEC={DEPLOY}/slurm",
@@ -27,7 +27,7 @@ def test_slurm(tmp_path: Path) -> None:
         f"STATE_FILE={tmp_path}/slurmctld",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
-    config = load(DEPLOY / "slurm" / "hadelect-with-scripts.conf", installed, {})
+    config = load(DEPLOY / "slurm" / "hadelect.conf", installed, {})
     assert not config.warnings
     probe = dict(config.errands)["CHECK"]
     slurm = (DEPLOY / "slurm" / "slurm.conf").read_text()
