@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import math
-import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -66,12 +65,12 @@ def story(
     pool.negotiators.never_two()
 
 
-def end_cooldown(old_leader: Machine) -> None:
-    """It has handed over because of its collector. Type what `status` advises."""
-    printed = old_leader.sh("hadelect status", code=None)
-    advice = re.search(r"`(hadelect retry \S+)`", printed)
-    assert advice, printed
-    old_leader.sh(advice[1])
+def end_cooldown(pool: Pool, old_leader: Machine) -> None:
+    """It has handed over because of its collector. Once that is full, `status` advises a retry."""
+    pool.fill_collectors()
+    advice = "hadelect status | grep -o 'hadelect retry [^`]*'"
+    old_leader.wait_for(advice)
+    old_leader.sh(old_leader.sh(advice))
 
 
 def heal(pool: Pool) -> None:
@@ -207,7 +206,7 @@ def test_the_leaders_collector_hangs(pool: Pool) -> None:
         leader.sh("pkill -STOP condor_collect")
         pool.next_match(besides=leader, seconds=150)
         leader.sh("pkill -CONT condor_collect")
-    end_cooldown(leader)
+    end_cooldown(pool, leader)
     heal(pool)
 
 
@@ -248,7 +247,7 @@ def test_htcondor_is_restarted_on_the_leader(pool: Pool) -> None:
     with story(pool, "restart of the leader's HTCondor") as leader:
         leader.sh("systemctl restart condor")
         pool.next_match(besides=leader)
-    end_cooldown(leader)
+    end_cooldown(pool, leader)
     heal(pool)
 
 
