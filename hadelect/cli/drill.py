@@ -298,9 +298,8 @@ class Drill:
             return False
         for row in view.members:
             if row.member == name and view.leader and not (row.drained or is_held_back(view, row)):
-                is_unready = (
-                    row.unready_because and not row.primary
-                )  # A primary waits for its turn.
+                # During a drill the primary is never ready: it waits for its turn.
+                is_unready = row.unready_because and not row.primary
                 return bool(is_unready or not (row.reachable and row.fit))
         return False
 
