@@ -36,6 +36,7 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.full
 def test_skipped_e2e(project: Path) -> None:
     """A skipped end-to-end test, or a whole file of them, fails the run in CI, with the reason;
     elsewhere it does not.

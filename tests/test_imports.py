@@ -22,6 +22,7 @@ def imported(path: Path) -> set[str]:
     return names
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("package", "besides"), [("core", {"msgspec"}), ("supervisor", set())])
 def test_standard_library_only(package: str, besides: set[str]) -> None:
     """The core and the supervisor import the standard library and themselves; the core has its

@@ -196,6 +196,7 @@ def test_a_place_that_cannot_be_looked_at(good: Path) -> None:
     assert (code, "File name too long" in output) == (3, True), output
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("words", "code"), [(("check", "config"), 2), (("had",), 78)])
 def test_a_kernel_without_pidfds(words: tuple[str, ...], code: int) -> None:
     """No kernel has a system call with this number."""

@@ -209,6 +209,7 @@ def test_follow_survives_rotation_and_restarts(pool: Pool) -> None:
         assert [lines.get(timeout=60)[17:19] for _ in range(2)] == ["03", "04"]
 
 
+@pytest.mark.full
 def test_follow_of_a_member_that_restarts(pool: Pool, tmp_path: Path) -> None:
     """That a member is down is reported once; then its history continues where it was."""
     there = tmp_path / "there"
@@ -227,6 +228,7 @@ def test_follow_of_a_member_that_restarts(pool: Pool, tmp_path: Path) -> None:
         assert lines.get(timeout=60)[17:19] == "01"
 
 
+@pytest.mark.full
 def test_who_may_not_read_the_file_asks_the_member(pool: Pool) -> None:
     """A user who may not read the file asks the member; if that fails, both reasons are given."""
     file = past(pool)

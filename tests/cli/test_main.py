@@ -25,6 +25,7 @@ def test_version() -> None:
     assert typed("--version").stdout == f"hadelect {__version__}\n"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("words", [["--help"], ["--version"], ["had", "--help"]])
 def test_what_does_not_talk_does_not_load_grpc(words: list[str]) -> None:
     """Help, version and `had` import neither gRPC nor rich."""
@@ -95,6 +96,7 @@ def test_our_own_bug_is_one_line(tmp_path: Path) -> None:
     assert "please report" in answer.stderr
 
 
+@pytest.mark.full
 def test_a_reader_that_leaves() -> None:
     """`hadelect … | head -1` ends quietly, with a code that is no answer."""
     status = "status --set HAD_LIST=127.0.0.1:1"
@@ -103,6 +105,7 @@ def test_a_reader_that_leaves() -> None:
     assert (answer.stdout.strip(), answer.stderr) == ("141", "")
 
 
+@pytest.mark.full
 def test_nowhere_to_write() -> None:
     """A full disk behind stdout is reported, and not as a bug; `had` needs no stdout at all."""
     shown = f"{sys.executable} -P -m hadelect.cli.main"

@@ -230,6 +230,7 @@ def test_a_mail_that_cannot_be_sent(monitored: Monitored) -> None:
     assert monitored.run() == 0
 
 
+@pytest.mark.full
 def test_a_run_that_is_killed_announces_again(monitored: Monitored) -> None:
     """Killed after the mail was taken and before that was written down: at least once."""
     monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
@@ -441,6 +442,7 @@ def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.Mon
 PAGE = (ROOT / "docs/reference/monitor.md").read_text()
 
 
+@pytest.mark.full
 def test_the_line_for_cron_works_as_typed(monitored: Monitored) -> None:
     """It sends the mail and says nothing itself; the unit of systemd runs the same command."""
     line = next(line for line in PAGE.splitlines() if "root /usr/bin/hadelect" in line)

@@ -153,6 +153,7 @@ ANYTHING = st.lists(
 )
 
 
+@pytest.mark.full
 @given(ANYTHING, st.sets(NAMES), st.sets(NAMES))
 def test_any_order_of_events_can_be_judged(
     events: list[Milestone], running: set[str], gone: set[str]

@@ -56,6 +56,7 @@ def test_whoever_wants_json_gets_no_bar() -> None:
     assert "cm2" not in shown(quiet=True)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("quiet", [False, True])
 def test_a_pipe_gets_no_bar(*, quiet: bool) -> None:
     done = completed([sys.executable, "-c", HALF.format(quiet=quiet)])

@@ -54,6 +54,7 @@ class Watching:
                 self._lines.put(line)
 
 
+@pytest.mark.full
 def test_a_line_per_change(pool: Pool) -> None:
     """Each change gives a JSON line; a greater age is no change."""
     member = pool.member(healthy(pool.names, pool.names[0]))
@@ -70,6 +71,7 @@ def test_a_line_per_change(pool: Pool) -> None:
     watching.close()
 
 
+@pytest.mark.full
 def test_the_member_goes_away(pool: Pool) -> None:
     """When the local member dies, the others are asked; when none is left, this is shown."""
     member = pool.member(healthy(pool.names, pool.names[0]))

@@ -141,6 +141,7 @@ def replicated(path: Path) -> dict[bytes, tuple[object, ...]]:
 KINDS = ("directory", "file", "link", "fifo", "socket")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("before", KINDS)
 def test_a_directory_is_replaced_by_one_with_other_kinds(pair: Pair, before: str) -> None:
     leader, standby = pair
@@ -243,6 +244,7 @@ def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatc
 # --- Modes, without root ---
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("mode", [0o555, 0o500, 0o2555])
 def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
     leader, standby = pair
@@ -284,6 +286,7 @@ def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked
     assert not leader.store.warnings
 
 
+@pytest.mark.full
 @needs_root
 @pytest.mark.parametrize("mode", [0, 0o444, 0o111, 0o200])
 def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
@@ -315,6 +318,7 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
 # --- Sizes ---
 
 
+@pytest.mark.full
 def test_the_holes_of_a_huge_file_are_not_read(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     leader, standby = pair
     read, preadv = [], os.preadv

@@ -112,6 +112,7 @@ def test_the_order_of_writes_is_kept(source: Member) -> None:
             seen.add(last)
 
 
+@pytest.mark.full
 def test_a_busy_spool(source: Member, place: Path) -> None:
     """Jobs come and go all the while: each version is taken, and whole; the last one has all."""
     target = Member(place / "target")
@@ -160,6 +161,7 @@ def test_only_what_was_written_is_looked_at(
     assert not source.store.look(exact=True).dirty
 
 
+@pytest.mark.full
 def test_what_inotify_cannot_tell(source: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     """A file that was written to under another name, a queue that ran over, no watches at all."""
     (source.spool / "linked").hardlink_to(source.queue)

@@ -46,6 +46,7 @@ def date(path: Path, seconds: float) -> None:
 # --- Deleted ---
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("at_once", [10, 5, 1])
 def test_a_deleted_queue_is_saved_whole(target: Member, at_once: int) -> None:
     """However many snapshots the deletion takes; it is one break."""
@@ -130,6 +131,7 @@ def test_each_accident_is_saved_although_alarms_stand(target: Member) -> None:
     assert list(concerns(target).values()) == ["alarm"] * 8
 
 
+@pytest.mark.full
 def test_a_habit_is_saved_each_time_in_bounded_room(target: Member, monkeypatch) -> None:
     """The alarms stay. Later copies have none, and the oldest of those make way."""
     monkeypatch.setattr(accidents, "HABIT", 2)

@@ -75,6 +75,7 @@ async def fetch(one: Running, name: str, **more: Any) -> pb.FetchCopyReply:
         return await StateStub(channel).FetchCopy(pb.FetchCopyRequest(name=name, **more))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("saved", [False, True])
 async def test_a_peers_version_or_saved_copy_arrives_whole(pair: Pair, saved: bool) -> None:
     ours, theirs = pair
@@ -156,6 +157,7 @@ INVALID: dict[str, list[Item]] = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("stream", INVALID.values(), ids=INVALID)
 async def test_an_invalid_stream_leaves_nothing(pair: Pair, stream: list[Item]) -> None:
     """Although it has the digest that was promised."""

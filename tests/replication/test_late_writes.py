@@ -96,6 +96,7 @@ def with_late_write(member: Member):
     ]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("work", WORK)
 @pytest.mark.parametrize(
     "write", [new_file, new_directory, changed_again, changed_root, replaced_directory]
@@ -109,6 +110,7 @@ def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, wor
     assert copy in target.store.just_saved
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("work", WORK)
 def test_without_it_nothing_more_is_saved(source: Member, target: Member, work) -> None:
     work(source, target)

@@ -56,6 +56,7 @@ def names(member: Member) -> list[str]:
     return [str(one.line.version) for one in member.store.versions()]
 
 
+@pytest.mark.full
 @needs_root
 @pytest.mark.parametrize("role", ["leader", "standby"])
 def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, role: str) -> None:

@@ -57,6 +57,7 @@ def add_odd_files(member: Member) -> None:
 # --- What a copy holds ---
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", ["1.1", "1.1-files"])
 def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
     """Names, contents, modes, owners, times, links and holes; and so is the restored state."""

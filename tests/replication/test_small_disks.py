@@ -82,6 +82,7 @@ def replace_it(source: Member, member: Member, work: str, *, unsaved: bool) -> N
             store.restore(source.store.held.version, line_of, unsaved=unsaved)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("lack", [b"size=8m", b"size=64m,nr_inodes=40"], ids=["bytes", "inodes"])
 @pytest.mark.parametrize("work", ["install", "snapshot", "adopt", "restore"])
 def test_without_room_nothing_is_replaced_until_it_is_waived(

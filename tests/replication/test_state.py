@@ -57,6 +57,7 @@ async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
         assert said["term"] == 7
 
 
+@pytest.mark.full
 async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
     """While it runs: which version, from whom, how much of how much."""
     async with pool(tmp_path, rate_limit=MIB) as (leader, backup), Had(leader.daemon) as had:

@@ -49,6 +49,7 @@ def doubled(pieces: Iterator[bytes]) -> Iterator[bytes]:
     return (piece * 2 for piece in pieces)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("sends", "told"),
     [

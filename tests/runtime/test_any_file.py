@@ -121,6 +121,7 @@ ODD = [
 ]
 
 
+@pytest.mark.full
 @SOON
 @given(st.lists(any_bytes(ENTRY, *ODD) | st.sampled_from([ENTRY, *ODD]), max_size=5))
 def test_a_damaged_history_is_read_past_the_damage(lines: list[bytes]) -> None:
@@ -144,6 +145,7 @@ LINES: tuple[RecordLine, ...] = (
 )
 
 
+@pytest.mark.full
 @SOON
 @given(any_bytes(*[encode_line(line).encode() for line in LINES]) | st.just(b"[" * 3000))
 def test_a_flight_line_comes_back_or_is_refused(line: bytes) -> None:

@@ -126,6 +126,7 @@ def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
     assert ours == min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], child_process.MAX_OPEN_FILES)
 
 
+@pytest.mark.full
 async def test_configuration_errors_are_said_at_once(had: Had) -> None:
     """Two mistakes, two lines, exit 78, no traceback."""
     had.settings["HAD_ARBITRATION"] = "quorum"
@@ -137,6 +138,7 @@ async def test_configuration_errors_are_said_at_once(had: Had) -> None:
     assert not had.says("Traceback")
 
 
+@pytest.mark.full
 async def test_a_misspelt_name_is_said_beside_the_errors(had: Had) -> None:
     """HAD_LIST is missing since somebody wrote HAD_LSIT: both are told."""
     had.settings["HAD_LSIT"] = had.settings.pop("HAD_LIST")
@@ -146,6 +148,7 @@ async def test_a_misspelt_name_is_said_beside_the_errors(had: Had) -> None:
     assert had.says("did you mean HAD_LIST?")
 
 
+@pytest.mark.full
 async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
     """As any mistake in the configuration: one line with the remedy, exit 78."""
     tls = certify(had.home, "IP:127.0.0.1", days=-1)
@@ -158,6 +161,7 @@ async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
     assert "install a certificate that is valid now" in line
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("arguments", [["--no-such-option"], []])
 async def test_a_daemon_without_supervisor_is_refused(had: Had, arguments: list[str]) -> None:
     """Nobody would hold the scheduler's deadline: 78, and how to start it."""
@@ -183,6 +187,7 @@ async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
     supervisor.close()
 
 
+@pytest.mark.full
 async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
     """A scheduler that does not stop: the second signal ends the daemon, and not with 0."""
     stubborn = had.home / "stubborn"
@@ -250,6 +255,7 @@ async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
     await until(lambda: had.says("reload: NEGOTIATOR_STOP_TIMEOUT"))
 
 
+@pytest.mark.full
 async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
     """Nobody reads the log's pipe: it fills up, lines are lost, the leader goes on leading."""
     pipe = tmp_path / "pipe"

@@ -429,6 +429,7 @@ async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> Non
             assert told.lines[0].topic == "leads"
 
 
+@pytest.mark.full
 async def test_every_member_reads_its_history_out(tmp_path: Path) -> None:
     """What it wrote down, from a cursor on; asked by too many it refuses some and goes on."""
     async with pool_of(tmp_path) as pool:

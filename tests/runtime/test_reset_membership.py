@@ -64,6 +64,7 @@ async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
     assert in_force(had) == (f"127.0.0.1:{had.port}",)
 
 
+@pytest.mark.full
 async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     """The member has voted, and the pool has agreed on no list yet."""
     me = f"127.0.0.1:{had.port}"
@@ -86,6 +87,7 @@ def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:
     assert not (had.home / "state").exists()
 
 
+@pytest.mark.full
 async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
     """The list is taken at the start of the unit. Until the pool has had a leader, a daemon that is
     started again after a crash takes that of the file.

@@ -194,6 +194,7 @@ class Killed(BaseException):
     """As by SIGKILL: nothing after it is done."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("steps", range(4))
 def test_killed_while_it_writes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, steps: int
@@ -339,6 +340,7 @@ def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) 
         Store(tmp_path, VOTERS)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("field", ["term", "led", "promised_term"])
 @pytest.mark.parametrize("value", [-1, 2**53 + 1, 2**63 - 1, 2**64])
 def test_a_term_that_no_peer_could_read_is_damage(tmp_path: Path, field: str, value: int) -> None:

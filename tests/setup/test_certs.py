@@ -59,6 +59,7 @@ def test_install_refuses_what_would_cut_this_member_off(first: Machine, tmp_path
     assert first.files() == before
 
 
+@pytest.mark.full
 def test_an_authority_that_was_made_by_hand(first: Machine, tmp_path: Path):
     """Nothing outlives it."""
     key, ca = tmp_path / "ca.key", first.etc / "tls/ca.pem"

@@ -14,6 +14,7 @@ from hadelect.setup.parcel import read_parcel
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "mode", "replicates"),
     [
@@ -169,6 +170,7 @@ def parcel(machine: Machine, tmp_path: Path) -> Path:
     return (machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_path, encoding):
     parcel.write_bytes(parcel.read_text().replace("\n", "\r\n").encode(encoding))
@@ -178,6 +180,7 @@ def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_
     assert not other.report("--from", parcel)["changed"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("change", "said"),
     [

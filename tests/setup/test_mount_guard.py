@@ -45,6 +45,7 @@ def test_the_share_of_the_lock_needs_no_guard(machine: Machine, share: Path):
     assert "HAD_PRE_START" not in machine.conf.read_text()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("hook", "is_warned"),
     [

@@ -88,6 +88,7 @@ async def test_tls_needs_a_full_stop_until_it_is_in_force(head: Head, tmp_path: 
     needs_full_stop(await head.init("--force", "--from", parcel), "runs without TLS")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "because"),
     [
@@ -166,6 +167,7 @@ async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: Head) -
     needs_full_stop(printed, "does not say")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("more", [(), ("--force",), ("--dry-run",)])
 async def test_no_pool_is_founded_beside_another_authority(head: Head, tmp_path: Path, more):
     await head.start(tls=certify(tmp_path, "IP:127.0.0.1"))

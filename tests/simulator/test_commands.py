@@ -36,6 +36,7 @@ def test_many_days_end_with_a_summary(
     assert "0 violations" in said
 
 
+@pytest.mark.full
 def test_a_long_run_says_how_far_it_is(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -59,6 +60,7 @@ def test_several_processes_live_the_same_days(
     assert reports[0] == reports[1]
 
 
+@pytest.mark.full
 def test_what_never_happened_is_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

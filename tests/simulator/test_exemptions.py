@@ -313,6 +313,7 @@ def test_who_confirmed_a_flush_starts_with_the_very_last_write() -> None:
         start(pool, CM2, pool.referees.contents.before(pool.stores[CM2].live))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("fate", ["alarm", "leftover", "restored", "disk lost"])
 def test_one_write_that_a_planned_stop_left_behind_needs_an_alarm(fate: str) -> None:
     pool = pool_with()

@@ -33,6 +33,7 @@ def term_of(world: World) -> Term:
     return daemon.state.term
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("arbitration", Arbitration)
 @pytest.mark.parametrize("term", [2**32 + 64 + 64, 2**52, 2**53 - 1, 2**53])
 def test_a_term_that_cannot_be_moves_no_other(arbitration: Arbitration, term: int) -> None:

@@ -33,6 +33,7 @@ def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitrat
     assert world.machines[CM2].tree is None
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("mode", MODES)
 def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Arbitration) -> None:
     pool = pool_with(mode=mode)

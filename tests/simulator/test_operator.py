@@ -26,6 +26,7 @@ def test_a_day_with_an_operator(seed):
     bad_day(seed, kind="operator")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", [3112, 5153])
 def test_status_shows_a_pause_that_only_its_holder_keeps(seed):
     bad_day(seed, kind="operator")
@@ -77,6 +78,7 @@ def settled_pool(core, size=2):
     return world
 
 
+@pytest.mark.full
 def test_two_drains_that_leave_no_scheduler_are_found():
     def step(rules, state, event, now):
         forced = replace(event, force=True) if isinstance(event, Drain) else event

@@ -62,6 +62,7 @@ def test_a_day_with_replication(seed: int) -> None:
     assert bad_day(seed, REPLICATING).counters["versions taken"]
 
 
+@pytest.mark.full
 def test_a_day_with_replication_is_one_day() -> None:
     """The same seed lives the same day, to the last throw of the dice."""
     assert bad_day(1, REPLICATING).digest() == bad_day(1, REPLICATING).digest()
@@ -313,6 +314,7 @@ def deaf(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
     return Decision(decided.state, kept)
 
 
+@pytest.mark.full
 def test_copies_that_never_follow_are_seen() -> None:
     """After healing, all copies are the leader's within the bound."""
     pool = pool_with(replace(REAL_POLICY, step=deaf))
@@ -403,6 +405,7 @@ def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
     assert pool.world.counters[Exemption.DESTROYED.counter] == 1
 
 
+@pytest.mark.full
 def test_what_the_third_brings_back_is_no_ancestor() -> None:
     """Two lose their disks while it is away, and the leader gets a term that it had before: what
     the third has of that term is kept aside there, not continued.

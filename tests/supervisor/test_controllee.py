@@ -149,6 +149,7 @@ def test_host_pid(had: Had) -> None:
     assert had.living() == [running["pid"]]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("kind", "living"), [("daemonises", 1), ("daemonises-with-a-helper", 2)])
 def test_daemonised(had: Had, kind: str, living: int) -> None:
     """A first process that exits 0 and leaves another has become a daemon: the tree goes on, under
@@ -310,6 +311,7 @@ def test_last_words(had: Had) -> None:
     assert "stderr" not in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
+@pytest.mark.full
 def test_output_flood(had: Had) -> None:
     """A scheduler that writes without end delays neither commands nor its own deadline."""
     had.running("floods")
@@ -321,6 +323,7 @@ def test_output_flood(had: Had) -> None:
     had.expect("ControlleeChanged", state="stopped", asked=True)
 
 
+@pytest.mark.full
 def test_descriptors_do_not_leak(had: Had) -> None:
     """Thirty restarts later the supervisor has no more descriptors than after the first."""
     had.ready(controllee={"argv": ["/bin/true"]})

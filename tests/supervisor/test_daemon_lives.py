@@ -11,6 +11,7 @@ import pytest
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("code", [0, 1, 78])
 def test_exit_before_configure(had: Had, code: int) -> None:
     """A daemon that ends before it ever configured never took part: its code is passed on."""
@@ -28,6 +29,7 @@ def test_exit_on_purpose(had: Had) -> None:
     assert len(had.notices()) == 3
 
 
+@pytest.mark.full
 def test_a_configuration_that_worked(tmp_path: Path) -> None:
     """Whatever is in its way now may pass (a name server, a disk, an address, somebody's edit): the
     next daemon is tried again and again, and systemd's watchdog does not end that.
@@ -112,6 +114,7 @@ def test_sigterm_between_two_lives(tmp_path: Path) -> None:
         assert had.process.wait(PATIENCE_S) == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_asked_to_end_while_a_tree_is_dying(tmp_path: Path, number: int) -> None:
     """Its daemon is dead; its end is still verified and announced before ours."""

@@ -21,6 +21,7 @@ NAMES = st.text(min_size=1, max_size=40).filter(str.isprintable)
 NUMBERS = st.integers(min_value=0, max_value=death_notice.MAX_NUMBER)
 
 
+@pytest.mark.full
 @given(pool=NAMES, sender=NAMES, term=NUMBERS)
 def test_released(pool: str, sender: str, term: int) -> None:
     """A death notice names its pool, its leader and its term, and shows its secret."""

@@ -39,6 +39,7 @@ def test_frozen_is_not_dying(had: Had) -> None:
     assert not had.notices()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("marks", [True, False])
 def test_next_daemon_is_watched_too(had: Had, *, marks: bool) -> None:
     """Each daemon has a page and a thread of its own; nothing is left of the one before, not even

@@ -37,6 +37,7 @@ def test_start_and_graceful_stop(two: Pair) -> None:
     two.running(term=135)
 
 
+@pytest.mark.full
 def test_killed_by_command(two: Pair) -> None:
     """A stop that must not wait asks no STOP. If KILL takes longer than the daemon's patience, the
     daemon verifies it, too.
@@ -66,6 +67,7 @@ def test_ends_by_itself(two: Pair, by_hand: bool) -> None:
     two.running()
 
 
+@pytest.mark.full
 @kill_first
 def test_restarted_in_its_term(two: Pair) -> None:
     """STOP, and once nothing is left, START: the leadership goes on."""
@@ -77,6 +79,7 @@ def test_restarted_in_its_term(two: Pair) -> None:
     two.running()
 
 
+@pytest.mark.full
 @kill_first
 def test_started_on_a_standby(two: Pair) -> None:
     """Whoever starts it where nobody leads: it is killed and said, and this member is as before."""
@@ -88,6 +91,7 @@ def test_started_on_a_standby(two: Pair) -> None:
     two.running()
 
 
+@pytest.mark.full
 @kill_first
 def test_running_at_the_start(two: Pair) -> None:
     """What an administrator started before is killed before this member takes part."""
@@ -98,6 +102,7 @@ def test_running_at_the_start(two: Pair) -> None:
     two.running()
 
 
+@pytest.mark.full
 def test_cannot_be_removed_at_the_start(with_kill: Pair) -> None:
     """What cannot be killed keeps the member out, and it says what it hears."""
     two = with_kill
@@ -133,6 +138,7 @@ def test_start_fails(two: Pair, manner: str, words: str) -> None:
     two.running()
 
 
+@pytest.mark.full
 @kill_first
 def test_start_cannot_be_run(two: Pair) -> None:
     """A START that is no program counts as an exec that failed, with the reason."""
@@ -151,6 +157,7 @@ def test_slow_start(two: Pair) -> None:
     two.running()
 
 
+@pytest.mark.full
 @kill_first
 def test_stopped_while_it_starts(two: Pair) -> None:
     """A stop in the middle of a start that is still to come: the secret comes after both, and
@@ -178,6 +185,7 @@ def test_stop_does_not_work(two: Pair, manner: str) -> None:
     assert not two.outside.services()
 
 
+@pytest.mark.full
 def test_extend(with_kill: Pair) -> None:
     """Its deadline is moved by the daemon's word, as for a program of ours."""
     two = with_kill
@@ -189,6 +197,7 @@ def test_extend(with_kill: Pair) -> None:
     assert two.outside.services()
 
 
+@pytest.mark.full
 def test_cannot_be_removed_from_a_standby(with_kill: Pair) -> None:
     """What somebody started where nobody leads, and what KILL does not kill: the member is unfit
     and says why, until it is gone.

@@ -120,6 +120,7 @@ def test_frozen_init(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("victim", ["daemon", "init"])
 def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
     """A process that /proc shows as a zombie runs as long as one of its threads does."""

@@ -89,6 +89,7 @@ def test_environment(had: Had) -> None:
     assert not any(line.startswith(("NOTIFY_SOCKET", "HADELECT_SUPERVISOR_FD")) for line in lines)
 
 
+@pytest.mark.full
 def test_time_limit(had: Had, tmp_path: Path) -> None:
     """At the limit nothing is left of it: not what ignores SIGTERM, not what daemonised."""
     pids = tmp_path / "pids"

@@ -185,6 +185,7 @@ def test_what_is_expected_cannot_be_read(had: Had) -> None:
     assert "restart `hadelect replication`" in stopped["because"]
 
 
+@pytest.mark.full
 def test_another_manager_starts_nothing_on_nothing(two: Pair, tmp_path: Path) -> None:
     two.ready(replicates=True)
     path = state_lock.precheck_path(str(lock_of(two.had)))
@@ -195,6 +196,7 @@ def test_another_manager_starts_nothing_on_nothing(two: Pair, tmp_path: Path) ->
     assert not two.outside.services()
 
 
+@pytest.mark.full
 def test_what_another_manager_runs(two: Pair) -> None:
     """The same, from before START until the end is verified."""
     two.ready(replicates=True)

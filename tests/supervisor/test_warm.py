@@ -76,6 +76,7 @@ def test_signals_while_it_waits(had: Had) -> None:
     assert "signal 15" in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
+@pytest.mark.full
 @needs_root
 @fences
 @pytest.mark.parametrize("who", ["init", "supervisor", "daemon"])

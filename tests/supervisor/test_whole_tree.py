@@ -60,6 +60,7 @@ def test_supervisor_killed(had: Had, kind: str) -> None:
     assert not had.notices()
 
 
+@pytest.mark.full
 @needs_root
 @every_tree
 def test_supervisor_and_daemon_killed(had: Had, kind: str) -> None:

@@ -144,6 +144,7 @@ def test_many_stories(lived: Any) -> None:
             assert all(b >= e for b, e in zip(begins[1:], ends, strict=False)), trace.name
 
 
+@pytest.mark.full
 def test_reasons_and_bounds() -> None:
     """Each change has its reason and its operator; however much was written, the reply is small."""
     stamped = stamp(datetime.fromtimestamp(BEGIN, UTC))
@@ -161,6 +162,7 @@ def test_reasons_and_bounds() -> None:
     assert found[-2]["operator"] == "ann"
 
 
+@pytest.mark.full
 async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
     """Who ordered a move, and why, stands in the old leader's history; a standby shows it, too.
     With certificates, as members talk to each other.

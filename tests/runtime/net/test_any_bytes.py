@@ -41,6 +41,7 @@ def numbers_of(value: object) -> Iterator[int]:
         yield value
 
 
+@pytest.mark.full
 @SOON
 @given(damaged(MESSAGES.map(OURS.encode)) | st.binary(max_size=300))
 def test_an_envelope_keeps_the_laws_or_is_refused(data: bytes) -> None:

@@ -180,6 +180,7 @@ SPOILED: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
 spoiled = pytest.mark.parametrize(("spoil", "words"), SPOILED)
 
 
+@pytest.mark.full
 @spoiled
 async def test_a_certificate_that_peers_would_refuse_stops_the_start(
     tmp_path: Path, spoil: Callable[[TlsSpec, Path], TlsSpec], words: str
@@ -215,6 +216,7 @@ def pair_of(home: Path, tls: TlsSpec, count: int = 2) -> Config:
     return replace(config_of(members[0], members, home), tls=tls)
 
 
+@pytest.mark.full
 @only_grpc_refuses
 async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: str) -> None:
     """OpenSSL accepts it; members would not hear each other. HAD's start and the replication
@@ -229,6 +231,7 @@ async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: s
         assert "P-256 or P-384, or RSA keys" in problem
 
 
+@pytest.mark.full
 @only_grpc_refuses
 def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: str) -> None:
     """The old one stays in use."""

@@ -1,5 +1,6 @@
 """Warnings about a copy of the state travel in every heartbeat, so they are bounded."""
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ def test_warnings_arrive() -> None:
     assert take_replica(put_replica(replica)) == replica
 
 
+@pytest.mark.full
 @given(st.lists(st.text(st.characters(codec=None), max_size=20), max_size=20), st.integers(1, 999))
 @example(["\U0001f600", "\udcff", "\n"] * 9, 999)
 def test_any_warnings_fit_into_a_heartbeat(texts: list[str], times: int) -> None:
