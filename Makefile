@@ -43,9 +43,9 @@ $(VENV)/installed: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) .
 	touch $@
 
-$(VENV)/developed: $(VENV)/installed
+$(VENV)/developed: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) '.[dev]' --no-compile  # Most of it is never imported.
-	touch $@
+	touch $(VENV)/installed $@
 
 # dist/hadelect_*.deb, for the Debian or Ubuntu release of this machine.
 deb:

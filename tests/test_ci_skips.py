@@ -51,6 +51,7 @@ def test_skipped_e2e(project: Path) -> None:
     assert run(project)[0] == 0
 
 
+@pytest.mark.full
 def test_other_skips(project: Path) -> None:
     """A skipped test elsewhere is no failure, not even in CI."""
     (project / "tests" / "core" / "test_b.py").write_text(SKIPPED)

@@ -50,6 +50,7 @@ TLS = {"ssl", "_ssl"}
 FOR_PEOPLE = {"click", "rich"}
 
 
+@pytest.mark.full
 def test_the_daemon_loads_what_it_needs() -> None:
     """Nothing that is there for people at a terminal."""
     loaded = loaded_by("hadelect.daemon")

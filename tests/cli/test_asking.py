@@ -127,6 +127,7 @@ finally:
 """
 
 
+@pytest.mark.full
 def test_a_leader_that_is_known_is_told_quickly(pool: Pool, serve: Serve) -> None:
     """Scripts ask often: neither gRPC nor asyncio is loaded for it."""
     (port,) = free_ports(1)

@@ -265,6 +265,7 @@ def shared() -> Iterator[Path]:
         yield Path(made)
 
 
+@pytest.mark.full
 @pytest.mark.skipif(os.getuid() != 0, reason="becomes another user to be refused")
 def test_a_socket_that_one_may_not_use(shared: Path) -> None:
     """A user who is not in the socket's group is told what to do."""

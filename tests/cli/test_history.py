@@ -188,6 +188,7 @@ def following(pool: Pool, *options: str) -> Iterator["Queue[str]"]:
         reader.join()
 
 
+@pytest.mark.full
 def test_follow_survives_rotation_and_restarts(pool: Pool) -> None:
     """New lines are shown once and in order, also after a half line, a rotation and a restart."""
     file = past(pool)

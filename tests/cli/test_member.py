@@ -299,6 +299,7 @@ def test_a_result_that_is_not_known(agreed: Agreed, hadelect: Terminal) -> None:
     assert hadelect("member remove 127.0.0.2 --format json").json["changed"] is None
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("words", ["add 127.0.0.4", "replace 127.0.0.2 127.0.0.4"])
 def test_a_dry_run_tries_the_new_machine(agreed: Agreed, hadelect: Terminal, words: str) -> None:
     """The real command would be refused, too."""

@@ -45,6 +45,7 @@ def shown(*, quiet: bool) -> str:
     return text.decode()
 
 
+@pytest.mark.full
 def test_a_terminal_shows_how_far_a_transfer_is() -> None:
     """The bar has the version, its source, and how much has arrived."""
     text = shown(quiet=False)
@@ -52,6 +53,7 @@ def test_a_terminal_shows_how_far_a_transfer_is() -> None:
     assert "512.0/1024.0 MiB" in text or "0.5/1.0 GiB" in text
 
 
+@pytest.mark.full
 def test_whoever_wants_json_gets_no_bar() -> None:
     assert "cm2" not in shown(quiet=True)
 

@@ -103,7 +103,6 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
     lab.never_two()
 
 
-@pytest.mark.quick
 @proves("members_changed", mode="majority")
 def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     """One planned move, and the member that is out runs nothing."""

@@ -26,7 +26,6 @@ Replicated = Callable[..., Replicas]
 LEFTOVERS = 3  # That a member keeps.
 
 
-@pytest.mark.quick
 @proves("state_emptied")
 def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str) -> None:
     """The scheduler writes on, so the loss reaches all members. Each saves the state before, and

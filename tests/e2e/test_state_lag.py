@@ -4,8 +4,6 @@ import sys
 import time
 from collections.abc import Callable
 
-import pytest
-
 from tests.e2e.administrator import one_line, typed
 from tests.e2e.faults import proves
 from tests.e2e.lab import until
@@ -15,7 +13,6 @@ from tests.e2e.test_log import ON_ITS_WAY_NS, lag
 Replicated = Callable[..., Replicas]
 
 
-@pytest.mark.quick
 @proves("idle_pool")
 def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str) -> None:
     """The scheduler writes nothing. One member's replication daemon has not been started yet."""

@@ -3,8 +3,6 @@
 import subprocess
 from collections.abc import Callable
 
-import pytest
-
 from tests.e2e.administrator import all_ok, not_ok, one_line, typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
@@ -13,7 +11,6 @@ from tests.e2e.replicas import Replicas, scripts_in, write_scripts
 Replicated = Callable[..., Replicas]
 
 
-@pytest.mark.quick
 @proves("state_shared")
 def test_a_shared_directory_is_left_alone(keyed: Replicated, mode: str) -> None:
     """All members have one STATE_FILE. The pool is not OK, but each scheduler starts on all jobs:

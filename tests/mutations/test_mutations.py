@@ -64,6 +64,7 @@ def test_without_a_fault_the_aimed_days_are_good() -> None:
     assert done.returncode == 0, f"{done.stdout[-3000:]}\n{done.stderr[-2000:]}"
 
 
+@pytest.mark.full
 def test_every_fault_can_be_planted(tmp_path: Path) -> None:
     """Its text stands exactly once in the code, and the result is a program: any catcher would fail
     by a syntax error or an unknown name, and prove nothing.

@@ -98,6 +98,7 @@ def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Lineage | No
             writer.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.full
 def test_the_order_of_writes_is_kept(source: Member) -> None:
     """If one file is written and then another, no version has the second without the first."""
     taken = source.path / ".spool.hadelect"
@@ -193,6 +194,7 @@ def follow(source: Member, target: Member, versions: int) -> None:
             pass
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("versions", [1, 2, 3])
 def test_a_write_to_a_large_copy_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch, versions: int

@@ -33,6 +33,7 @@ def content(one: Running) -> dict[str, bytes]:
     return one.content()
 
 
+@pytest.mark.full
 async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
     """A directory is replicated when HAD names the leader, and then after every settled write."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
@@ -45,6 +46,7 @@ async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
         await until(lambda: str(backup.store.held and backup.store.held.version) == "7.2")
 
 
+@pytest.mark.full
 async def test_each_way_of_packing_carries_the_same(tmp_path: Path) -> None:
     """REPLICATION_COMPRESSION = zstd: what can be packed costs fewer bytes and arrives whole."""
     async with (
@@ -86,6 +88,7 @@ async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
         assert content(backup) == {}
 
 
+@pytest.mark.full
 async def test_it_is_fetched_from_another_holder(tmp_path: Path) -> None:
     """One copy of the leader's arrives altered: it is refused, and another holder's is taken."""
     async with pool(tmp_path, 3) as (leader, one, other), Had(leader.daemon) as had:
@@ -146,6 +149,7 @@ async def test_had_hears_something_every_second(tmp_path: Path) -> None:
         await until(lambda: sum(word.HasField("counts") for word in had.heard) >= 2)
 
 
+@pytest.mark.full
 async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path) -> None:
     """A copy that changes all the time leaves no pause; HAD's metrics go on."""
     async with pool(tmp_path) as (one, _), Had(one.daemon) as had:

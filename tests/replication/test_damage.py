@@ -124,6 +124,7 @@ def delete_a_new_queue(member: Member, turn: int) -> tuple[str, object]:
     return str(line.version), before
 
 
+@pytest.mark.full
 def test_each_accident_is_saved_although_alarms_stand(target: Member) -> None:
     for turn in range(8):
         name, before = delete_a_new_queue(target, turn)

@@ -150,6 +150,7 @@ async def test_watches_follow_directories(leader: Leader) -> None:
     assert not await leader.has_changed()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("has_watches", [True, False])
 async def test_every_write_to_mapped_memory_is_copied(
     leader: Leader, monkeypatch: pytest.MonkeyPatch, has_watches: bool

@@ -105,6 +105,7 @@ def _read_only(source: Member, disk: Path) -> None:
     target.store.close()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("story", [_full, _full_at_a_start, _read_only])
 def test_a_disk_that_takes_nothing(story: Callable[[Member, Path], None], tmp_path: Path) -> None:
     """A real ENOSPC, a real EROFS: the live files stay what they were, and once there is room, or

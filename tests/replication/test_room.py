@@ -123,6 +123,7 @@ def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
     in_a_namespace(story)
 
 
+@pytest.mark.full
 @needs_root
 @pytest.mark.parametrize("enough", [True, False])
 def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: bool) -> None:
@@ -143,6 +144,7 @@ def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: boo
     in_a_namespace(story)
 
 
+@pytest.mark.full
 @needs_root
 @pytest.mark.parametrize("source", ["copy", "version"])
 def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str) -> None:

@@ -157,6 +157,7 @@ def test_a_copy_that_was_changed_does_not_count(
     assert saved_files(target, "1.1-2") == files_of(source)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("step", [1, -1], ids=["in order", "the clock is set back"])
 def test_leftovers_do_not_pile_up(
     source: Member, target: Member, step: int, monkeypatch: pytest.MonkeyPatch

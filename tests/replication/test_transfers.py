@@ -143,6 +143,7 @@ async def test_a_rate_limited_sender_does_not_time_out(
         assert not backup.state.failures
 
 
+@pytest.mark.full
 async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path: Path) -> None:
     """MAX_TRANSFER_LIFETIME ends it; what has come is not sent again."""
     slow: Settings = {"transfer_lifetime": 1.0, "rate_limit": 6 * MIB}
@@ -156,6 +157,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         assert backup.daemon.metrics.bytes_in < 14 * MIB
 
 
+@pytest.mark.full
 async def test_the_rate_is_limited(tmp_path: Path) -> None:
     """REPLICATION_RATE_LIMIT: never faster than that, but for its burst; a reload lifts it."""
     loop = asyncio.get_running_loop()
@@ -278,6 +280,7 @@ async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) ->
         await until(lambda: not left.exists() or not left.read_bytes())
 
 
+@pytest.mark.full
 async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Path) -> None:
     """No version is taken, and the end of its output is reported."""
     command = ("/bin/sh", "-c", "echo no socket; exit 3")

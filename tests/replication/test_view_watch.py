@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
+
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Warned
@@ -114,6 +116,7 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
             await until(lambda: not warned(one, "mounts"))
 
 
+@pytest.mark.full
 async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path) -> None:
     """A mount that the scheduler does not write to holds nothing up."""
     (tmp_path / "jail").mkdir()

@@ -16,6 +16,7 @@ PIECES = st.lists(SIZES.map(lambda size: b"\n" * size), min_size=1, max_size=4).
 )
 
 
+@pytest.mark.full
 @given(PIECES, st.booleans())
 def test_protobuf_agrees(pieces: list[bytes], packed: bool) -> None:
     """What is sent is what protobuf would send, and what it sends is taken."""

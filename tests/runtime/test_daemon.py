@@ -170,6 +170,7 @@ async def test_a_daemon_without_supervisor_is_refused(had: Had, arguments: list[
     assert had.says("hadelect had")
 
 
+@pytest.mark.full
 async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
     """The daemon ends, and not with 0: then nobody would start it again."""
     had.settings["NEGOTIATOR"] = "/bin/true"
@@ -204,6 +205,7 @@ async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
     assert had.says("ends without a clean stop")
 
 
+@pytest.mark.full
 async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
     """SIGHUP again and again, from the supervisor's first moment on, ends nobody."""
     process = had.run(had.command())

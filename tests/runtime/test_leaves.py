@@ -134,6 +134,7 @@ def test_a_log_that_cannot_be_opened_for_a_moment_goes_on(tmp_path: Path) -> Non
     assert path.read_text().splitlines()[-1].endswith("written")
 
 
+@pytest.mark.full
 def test_a_hung_log_costs_lines_not_time(tmp_path: Path) -> None:
     """Nobody reads the pipe: every call returns, what has no room is counted."""
     path = tmp_path / "pipe"
@@ -148,6 +149,7 @@ def test_a_hung_log_costs_lines_not_time(tmp_path: Path) -> None:
     log.close()  # Now its thread can end, and its file is closed.
 
 
+@pytest.mark.full
 def test_a_full_disk_costs_only_what_has_no_room(tmp_path: Path) -> None:
     """Lines wait for the disk, and those that find no room are counted; whoever logs waits for
     nothing. The log says how many it lost once it takes lines again.

@@ -86,6 +86,7 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
         assert running.member.http_port
 
 
+@pytest.mark.full
 async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
     """SIGTERM's way: exit 0, and a peer leads long before the lease is over."""
     async with pool_of(tmp_path) as pool:
@@ -99,6 +100,7 @@ async def led_by_one(pool: list[Running]) -> None:
     await until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
 
 
+@pytest.mark.full
 async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
     """The leader vanishes without a word: another one leads within lease and round."""
     async with pool_of(tmp_path) as pool:
@@ -107,6 +109,7 @@ async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
         await led_by_one([r for r in pool if r is not leader])
 
 
+@pytest.mark.full
 async def test_http_says_who_leads(tmp_path: Path) -> None:
     """/leader is 200 on the leader alone; status, page and metrics agree."""
     async with pool_of(tmp_path) as pool:
@@ -127,6 +130,7 @@ async def test_http_says_who_leads(tmp_path: Path) -> None:
             assert 'hadelect_messages_total{direction="in",kind="Hello",result="ok"}' in metrics
 
 
+@pytest.mark.full
 async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> None:
     """By the digest of each: config_mismatch is 1 for the peer that differs, 0 for the others."""
     digests = iter(("c0ffee", "c0ffee", "f00d"))
@@ -193,6 +197,7 @@ async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
         assert (await led(pool)) is leader
 
 
+@pytest.mark.full
 async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> None:
     """A member that does not lead forwards it; the answer comes when the successor leads."""
     async with pool_of(tmp_path) as pool:
@@ -212,6 +217,7 @@ async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> N
         assert '"operator":"ann"' in history.read_text()
 
 
+@pytest.mark.full
 async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None:
     """The leader stays; the answer comes when its scheduler runs again. A standby has none."""
     async with pool_of(tmp_path) as pool:
@@ -267,6 +273,7 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
             assert (await answer).ok
 
 
+@pytest.mark.full
 async def test_a_refused_command_says_why(tmp_path: Path) -> None:
     """Strangers, impossible successors: ok is false and the text names the reason."""
     async with pool_of(tmp_path) as pool:
@@ -280,6 +287,7 @@ async def test_a_refused_command_says_why(tmp_path: Path) -> None:
             assert "cm9:1 is no member of this pool" in reply.text
 
 
+@pytest.mark.full
 async def test_drain_of_another_member(tmp_path: Path) -> None:
     """A drained leader hands over, does not lead again, and says so everywhere."""
     async with pool_of(tmp_path) as pool:
@@ -369,6 +377,7 @@ def pour(address: tuple[str, int] | str, data: bytes) -> None:
             return
 
 
+@pytest.mark.full
 async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
     """Noise on TCP, UDP, HTTP and the Unix socket is refused; the datagrams are counted."""
     async with pool_of(tmp_path) as pool:

@@ -58,6 +58,7 @@ def slower(config: Config) -> Config:
     return replace(written(config, **texts), heartbeat=0.2, lease=120, digest="f00d")
 
 
+@pytest.mark.full
 async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
     """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
     async with pool_of(tmp_path, 3, written) as pool:
@@ -249,6 +250,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
         assert facts(running) == before
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("form", ["text", "json"])
 async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
     """Environment, arguments and commands of a reload, taken or refused: `(changed)` in the answer,
@@ -346,6 +348,7 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
         assert "HAD_LOG" in reply.problems[0]
 
 
+@pytest.mark.full
 async def test_a_file_that_hangs_delays_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -416,6 +419,7 @@ async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
 # --- certificates ---
 
 
+@pytest.mark.full
 async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> None:
     """Of another authority even: who connects from now on is shown the new one, streams go on."""
     old_home, new_home = tmp_path / "old", tmp_path / "new"

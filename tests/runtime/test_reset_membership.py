@@ -32,6 +32,7 @@ def other_list(had: Had) -> str:
     return f"127.0.0.1:{port}"
 
 
+@pytest.mark.full
 def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
     """The next command is printed; typed once more it changes nothing."""
     me = f"127.0.0.1:{had.port}"

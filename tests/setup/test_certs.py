@@ -116,6 +116,7 @@ def test_renew_never_replaces_the_authoritys_key(first: Machine):
     assert first.files() == before
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("whom", [("127.0.0.1",), ("10.77.0.9", "--client")])
 def test_a_trial_leaves_the_files_that_its_configuration_names(first: Machine, tmp_path, whom):
     first.conf.write_text(first.conf.read_text().replace("$(CONFIG_ROOT)", str(first.etc)))

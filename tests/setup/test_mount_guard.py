@@ -28,6 +28,7 @@ def may_start(machine: Machine) -> bool:
     return subprocess.run(hook.argv, check=False).returncode == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("has_lock", [True, False])
 def test_every_share_of_the_state_is_guarded(machine: Machine, share: Path, has_lock: bool):
     """The lock on one file system says nothing about another."""

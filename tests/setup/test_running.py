@@ -65,6 +65,7 @@ def needs_full_stop(printed: str, because: str) -> None:
     assert ROLLING not in printed
 
 
+@pytest.mark.full
 async def test_a_small_change_needs_only_a_rolling_restart(head: Head) -> None:
     await head.init()
     await head.start()
@@ -77,6 +78,7 @@ async def test_a_small_change_needs_only_a_rolling_restart(head: Head) -> None:
     ]
 
 
+@pytest.mark.full
 async def test_tls_needs_a_full_stop_until_it_is_in_force(head: Head, tmp_path: Path) -> None:
     """From the second run on, the files have TLS already, but the daemon has not."""
     await head.start(tls=None)

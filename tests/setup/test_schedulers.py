@@ -40,6 +40,7 @@ def commands(report: dict) -> list[str]:
     return [command for step in report["steps"] for command in step["commands"]]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("scheduler", "example"),
     [

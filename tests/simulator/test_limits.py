@@ -66,6 +66,7 @@ def restore_the_hold(script: Script) -> None:
     machine.restore(next(age for age, config in enumerate(configs) if config.now.hold))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("size", [3, 7])
 def test_an_outdated_disable_is_a_limit(size: int) -> None:
     """Also in a pool that is too large to compare its lists: there, at the second tree."""

@@ -190,6 +190,7 @@ def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
         pool.world.run_for(2_000)
 
 
+@pytest.mark.full
 def test_a_long_line_that_is_saved_as_a_leftover() -> None:
     """Such a copy alarms nobody, and is deleted in time."""
     pool = pool_with(changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
@@ -217,6 +218,7 @@ def test_a_version_of_the_last_seconds_wins_over_a_crash_image() -> None:
     assert pool.stores[CM1].catalog.concerns == [Concern.LEFTOVER]
 
 
+@pytest.mark.full
 def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
     pool = pool_with()
     pool.stores[CM1].full = True

@@ -15,6 +15,7 @@ def adjust(had: Had, kind: str = "runs", *, program: bool = False, **changed: ob
     had.order("adjust", controllee=controllee, program=program, **names)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("when", ["warm", "running"])
 def test_a_shorter_stop_timeout(had: Had, when: str) -> None:
     """A scheduler that ignores SIGTERM gets SIGKILL after the new time, not the old one."""

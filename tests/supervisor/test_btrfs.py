@@ -51,6 +51,7 @@ def copied_at_every_write(path: Path, content: bytes) -> None:
     path.write_bytes(content)
 
 
+@pytest.mark.full
 def test_a_full_disk_stops_no_write(disk: Disk) -> None:
     """Votes go on, and a scheduler can be started again."""
     state = disk.state
@@ -80,6 +81,7 @@ def test_files_of_an_earlier_release_are_made_anew(disk: Disk, tmp_path: Path) -
     record(disk.state)
 
 
+@pytest.mark.full
 def test_no_room_to_make_it_anew(disk: Disk, tmp_path: Path) -> None:
     """The old file goes on, and it is said what a full disk does."""
     persisted(tmp_path, 1)

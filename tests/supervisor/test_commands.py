@@ -2,6 +2,8 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from hadelect.supervisor import packets
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Packet
@@ -22,6 +24,7 @@ def test_start_queued_before_the_end_is_not_obeyed(had: Had) -> None:
         assert all(told.term <= term for told in had.notices())
 
 
+@pytest.mark.full
 def test_released_by_notice(had: Had) -> None:
     """No term up to an announced one starts again, whatever a new daemon says; a later one does."""
     had.running(term=65)

@@ -234,6 +234,7 @@ def test_exit_0_after_the_grace(had: Had) -> None:
     assert "exit code 0" in ended["because"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["runs", "daemonises-and-obeys"])
 def test_graceful_stop(had: Had, kind: str) -> None:
     """SIGTERM to the first process, to all of a daemonised tree; its end is the end of the stop."""

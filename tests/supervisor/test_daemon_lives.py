@@ -20,6 +20,7 @@ def test_exit_before_configure(had: Had, code: int) -> None:
     assert had.process.wait(PATIENCE_S) == code
 
 
+@pytest.mark.full
 def test_exit_on_purpose(had: Had) -> None:
     """0 is passed on; a tree that still ran is killed, and announced, first."""
     had.running()
@@ -93,6 +94,7 @@ def test_a_stopped_daemon_is_asked_to_end(had: Had) -> None:
     had.expect("SIGTERM")
 
 
+@pytest.mark.full
 def test_killed_after_sigterm(had: Had) -> None:
     """Asked to end, a daemon that is killed is not replaced: 137, as a shell says it."""
     had.running()
@@ -103,6 +105,7 @@ def test_killed_after_sigterm(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.full
 def test_sigterm_between_two_lives(tmp_path: Path) -> None:
     """While no daemon lives, SIGTERM ends the supervisor with 0."""
     with Had(tmp_path / "state", "--patient") as had:  # The next one is born in a minute.
@@ -186,6 +189,7 @@ def test_frozen_supervisor_and_init(had: Had) -> None:
     had.expect("SupervisorReady")
 
 
+@pytest.mark.full
 def test_frozen_daemon(had: Had) -> None:
     """A frozen daemon extends nothing: its tree dies at the deadline; it hears so when it wakes."""
     had.running()
@@ -196,6 +200,7 @@ def test_frozen_daemon(had: Had) -> None:
     assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
+@pytest.mark.full
 def test_frozen_daemon_and_supervisor(had: Had) -> None:
     """The init alone holds its deadline."""
     had.running()
@@ -208,6 +213,7 @@ def test_frozen_daemon_and_supervisor(had: Had) -> None:
     had.expect("ControlleeChanged", state="stopped")
 
 
+@pytest.mark.full
 def test_frozen_daemon_and_init(had: Had) -> None:
     """The supervisor, too, holds the deadline: for an init that is frozen."""
     had.running()

@@ -149,6 +149,7 @@ def test_start_cannot_be_run(two: Pair) -> None:
     assert "cannot run /no/such/program: No such file" in stopped["because"]
 
 
+@pytest.mark.full
 @kill_first
 def test_slow_start(two: Pair) -> None:
     """A manager that starts it later than it says is waited for."""

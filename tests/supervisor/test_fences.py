@@ -84,6 +84,7 @@ def test_supervisor_killed(had: Had, kind: str, tree: str) -> None:
     had.expect("lost")
 
 
+@pytest.mark.full
 @needs_root
 @fall_backs
 @one_tree_first
@@ -140,6 +141,7 @@ def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.full
 @needs_root
 @pytest.mark.parametrize("kind", fence.KINDS)
 def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
@@ -193,6 +195,7 @@ def test_cgroup_left_behind(tmp_path: Path) -> None:
             assert not cgroup.exists()
 
 
+@pytest.mark.full
 def test_cgroups_are_removed(had: Had) -> None:
     """Nothing of a cgroup fence stays behind on a clean end."""
     if not has_cgroup():
@@ -205,6 +208,7 @@ def test_cgroups_are_removed(had: Had) -> None:
     assert not cgroup.exists()
 
 
+@pytest.mark.full
 def test_majority_needs_a_fence(had: Had) -> None:
     """In majority a subreaper alone is refused with the remedy; mode none takes it."""
     had.expect("born")
@@ -218,6 +222,7 @@ def test_none_takes_a_subreaper(had: Had) -> None:
     assert had.ready(fence="subreaper", arbitration="none")["fence"] == "subreaper"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("asked", [True, False], ids=["stopped", "ends by itself"])
 def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked: bool) -> None:
     """Neither what a container's first script started before it became us, nor what a hook left in

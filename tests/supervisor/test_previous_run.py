@@ -164,6 +164,7 @@ def test_real_one(tmp_path: Path) -> None:
             assert not first.living()
 
 
+@pytest.mark.full
 def test_locked(tmp_path: Path) -> None:
     """A second HAD on the same state directory says who holds it, and ends with 78."""
     with Had(tmp_path) as first:
@@ -178,6 +179,7 @@ def test_locked(tmp_path: Path) -> None:
         assert first.living()
 
 
+@pytest.mark.full
 def test_record_that_is_none(tmp_path: Path) -> None:
     """A record that cannot be understood is not ignored: something may run. The remedy is named."""
     for content in ("", "{", "[]", '{"boot_id": "x"}', '{"boot_id": 7}'):
@@ -191,6 +193,7 @@ def test_record_that_is_none(tmp_path: Path) -> None:
         assert had.process.wait(PATIENCE_S) == 78
 
 
+@pytest.mark.full
 def test_state_dir_that_cannot_be(tmp_path: Path) -> None:
     """A state directory that cannot be made is the operator's to put right."""
     (tmp_path / "file").write_text("")

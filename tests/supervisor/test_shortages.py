@@ -56,6 +56,7 @@ def test_no_tree_can_be_raised_for_a_moment(had: Had) -> None:
     assert had.expect_up(1)["fence"] == fence
 
 
+@pytest.mark.full
 def test_a_daemon_that_does_not_know_its_tree(had: Had) -> None:
     """It had no descriptor for the new init. It ends, and so does what it leads: never does it say
     that one is dead which it cannot see.

@@ -69,6 +69,7 @@ def test_daemon_killed(stuck: Had, tmp_path: Path) -> None:
     stuck.expect("SupervisorReady")
 
 
+@pytest.mark.full
 def test_daemon_ends_on_purpose(stuck: Had) -> None:
     """The supervisor ends, after a while, without a notice; the record stays for the next life."""
     stuck.running()
@@ -82,6 +83,7 @@ class Later(Exception):
     """It has been long enough."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("who", ["supervisor", "attendant", "init"])
 def test_days_of_it_cost_no_core(who: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A dead file server holds a process in the kernel for days: it is looked at once a second, as

@@ -138,6 +138,7 @@ def test_stop(had: Had, kind: str) -> None:
     had.expect_up(2)
 
 
+@pytest.mark.full
 @needs_root
 def test_its_mounts_are_held(had: Had) -> None:
     """An init's end does not wait until the kernel has taken down its mounts: the supervisor has

@@ -40,6 +40,7 @@ def warnings(running: Running) -> list[str]:
     return list(running.member.status().warnings)
 
 
+@pytest.mark.full
 async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
     """After a new lease in one file, all name the two other files, and say what is in them."""
     async with pool_of(tmp_path, 3, written) as pool:
@@ -55,6 +56,7 @@ async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
         await until(lambda: all(warnings(one) == [said] for one in pool))
 
 
+@pytest.mark.full
 async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
     """The pool has three: the file is named, but not what two voters would mean."""
     async with pool_of(tmp_path, 3, written) as pool:
@@ -96,6 +98,7 @@ async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> 
         assert outcomes["HAD_LIST"] == "applied"
 
 
+@pytest.mark.full
 async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3) as pool:
         leader, (gone, _) = await settled(pool)
@@ -106,6 +109,7 @@ async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
         await until(lambda: stranger(gone.name) in log.read_text())
 
 
+@pytest.mark.full
 async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
     """The standby that passed it on cannot know whether the next leader finishes it."""
     async with pool_of(tmp_path, 3) as pool:
@@ -119,6 +123,7 @@ async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
         assert reply.text.startswith("not known: ")
 
 
+@pytest.mark.full
 async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
     """The core's answer is no refusal either."""
     async with pool_of(tmp_path, 3) as pool:

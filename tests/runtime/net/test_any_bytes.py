@@ -95,6 +95,7 @@ def descriptors() -> int:
 CONFIGURE = json.dumps({"do": "ran", "id": 3, "end": "exit", "number": 0, "argv": ["a"]}).encode()
 
 
+@pytest.mark.full
 @SOON
 @given(any_bytes(CONFIGURE).filter(bool))
 def test_a_packet_is_an_object_with_a_word_or_junk(data: bytes) -> None:
@@ -143,6 +144,7 @@ def pages() -> Iterator[int]:
     server.close()
 
 
+@pytest.mark.full
 @SOON
 @given(request=any_bytes(*REQUESTS))
 def test_http_answers_or_closes(pages: int, request: bytes) -> None:

@@ -37,6 +37,7 @@ from tests.runtime.members import Running, addresses, config_of, led, pool_of, u
 from tests.runtime.test_member import unix
 
 
+@pytest.mark.full
 async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> None:
     """The streams, and a command forwarded between members, go through mutual TLS."""
     tls = certify(tmp_path, "IP:127.0.0.1")
@@ -241,6 +242,7 @@ def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: 
         reload.read_all(lambda: new, old, alone=False)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("key", [f"{CURVE}P-384", "rsa:2048"])
 def test_other_keys_that_work(tmp_path: Path, key: str) -> None:
     """Those that the refusal and the manual name, besides P-256."""
@@ -288,6 +290,7 @@ def test_a_machine_too_busy_to_try_it_is_no_refusal(
 # --- a key for everybody ---
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("mode", "is_open"), [(0o600, False), (0o640, False), (0o644, True)])
 def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool) -> None:
     """A warning with the command that mends it, at the start of both daemons and at a reload."""

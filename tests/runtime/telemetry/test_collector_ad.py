@@ -70,6 +70,7 @@ def collector(tmp_path: Path) -> Iterator[Collector]:
             os.kill(int(pid), signal.SIGKILL)
 
 
+@pytest.mark.full
 async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> None:
     """With condor_had's attributes; the leader's is active. A clean stop withdraws it, and the next
     leader's says so.
@@ -105,6 +106,7 @@ async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collect
         assert collector.ads() == []
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("installed", [False, True])
 async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed: bool) -> None:
     """Nothing where HTCondor is not installed; else why the collectors know nothing, once."""
