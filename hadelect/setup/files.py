@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from hadelect.schedulers.recipe import SetupError
+from hadelect.setup import SetupError
 
 PUBLIC, SECRET = 0o644, 0o600
 

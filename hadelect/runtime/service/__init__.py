@@ -1,1 +1,0 @@
-"""Watches whether users are served, with the module of HAD_SCHEDULER. Begin with watch.py."""

@@ -1,1 +1,0 @@
-"""All that hadelect knows about Slurm, HTCondor and TORQUE. Begin with interface.py."""
