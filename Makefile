@@ -30,7 +30,7 @@ SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler,
 MACHINES := debootstrap rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev deb rpm demo test prepare-tests test-all test-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb rpm demo test prepare-tests test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -77,10 +77,17 @@ test-all: dev check prepare-tests
 	$(PYTHON) -m tests.everything $(PYTEST)
 
 # Debian 13 machines with systemd, HTCondor and Slurm, and the package. Needs root. ROOT is kept between runs.
+# PART=slurm_service runs only tests/real/test_slurm_service.py.
 test-real: dev
 	scripts/debian-packages $(DEBIAN) $(MACHINES)
 	scripts/debian-root $(ROOT)
-	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
+	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
+
+# Random faults and deeds of an administrator on such machines with Slurm, for SOAK seconds. SEED repeats a run.
+soak-real: dev
+	scripts/debian-packages $(DEBIAN) $(MACHINES)
+	scripts/debian-root $(ROOT)
+	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) $(PYTHON) -m pytest tests/real/soak.py -s $(PYTEST)
 
 # One verb: format, lint, types, imports, generated code and tables without a diff.
 check: dev

@@ -9,7 +9,13 @@ from tests.processes import ROOT
 # What other programs write, by the file that reads it.
 FOREIGN = {
     "build.py": {"tag: v"},  # git
-    "cli/check_pool.py": {"Not defined", r"^Not defined: (\w+)$"},  # condor_config_val
+    "schedulers/htcondor/machines.py": {
+        "Not defined",
+        r"^Not defined: (\w+)$",
+    },  # condor_config_val
+    "schedulers/slurm/service.py": {  # scontrol
+        "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
+    },
     "cli/targets.py": {"too long"},  # Python
     "runtime/admin/control.py": {"failed to connect"},  # gRPC
     "runtime/admin/health.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0

@@ -64,6 +64,14 @@ groups:
           summary: "{{ $labels.job }}: a scheduler runs on {{ $labels.instance }} that hadelect did not start"
           description: "Two may run at once. Stop it there and disable its own service; `hadelect status` has its pid."
 
+      - alert: HadelectDegraded
+        expr: max by (job) (hadelect_pool_status) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the pool is degraded, and users may not be served"
+          description: "`hadelect status` names the cause, and a command that helps."
+
       - alert: HadelectPeerDown
         expr: max by (job, peer) (hadelect_peer_up) == 0
         for: 1m

@@ -27,7 +27,7 @@ from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.parser import DEFAULT_PATH, read_file
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.runtime.net.tls import DAY, WARNED
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import DAYS, Authority, certificates_in, is_of_client, names_of
 from hadelect.setup.conf import replication_list
 from hadelect.setup.files import File, content_of, write_all

@@ -7,7 +7,6 @@ The first line and the exit code follow the convention of monitoring plug-ins:
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from pathlib import Path
 
 import click
 
@@ -24,6 +23,7 @@ from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
 from hadelect.runtime.config_checks import CHECKS, Refusal, Subject, findings
 from hadelect.runtime.membership import rules_of
+from hadelect.schedulers.table import advice_on
 from hadelect.supervisor.linux import lacks
 
 
@@ -223,12 +223,7 @@ def advice(config: Config) -> tuple[str, ...]:
         )
     if len(config.members) == 1:
         found.append("a single member survives no failure; add members to HAD_LIST")
-    program, *arguments = config.controllee.argv or ("",)
-    if Path(program).name == "slurmctld" and "-D" in arguments:
-        found.append(
-            f"remove -D from {config.controllee.name}_ARGS: with it, slurmctld 23.11 and later ends"
-            " when `scontrol reconfigure` finds a mistake; without it, the old one goes on"
-        )
+    found += advice_on(config)
     if config.controllee.external is not None:
         found.append(commands.sure_way(config.controllee.name, config.controllee.external))
     if not all(is_loopback(entry.host) for entry in config.voters):

@@ -295,6 +295,7 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
         view.pool, view.answered_by = chosen.pool, chosen.answered_by
         view.arbitration, view.promise = chosen.arbitration, chosen.promise
         view.service_address = chosen.service_address
+        view.notes.extend(chosen.notes)
         if chosen.HasField("failures_left"):
             view.failures_left = chosen.failures_left
     if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):

@@ -254,7 +254,8 @@ class Drill:
                 heir = self._trials[0].member
             else:
                 because = f"{leader} has not handed over: {reply.text}"
-                self._end(trial, because, has_failed=await self._cannot_lead(trial.member))
+                has_failed = reply.successor_is_unable or await self._cannot_lead(trial.member)
+                self._end(trial, because, has_failed=has_failed)
                 heir = leader
             if trial.verdict == FAILED:  # If the first leader has failed, all others have passed.
                 await self._return(heir if trial.member == self._home else self._home)

@@ -93,7 +93,7 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
             return
         if whole:
             _warn(CLOCKS_NOTE)
-        async for entry in _entries(sources, since, follow=follow):
+        async for entry in merged_entries(sources, since, follow=follow):
             if not until or entry["time"] < until:
                 click.echo(json.dumps(entry) if form == "json" else printable(line_of(entry)))
 
@@ -103,7 +103,7 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         sys.exit(Exit.OK)
 
 
-async def _entries(
+async def merged_entries(
     sources: "Sequence[HistorySource]", since: str, *, follow: bool
 ) -> AsyncIterator[Entry]:
     """Of all sources, by time; warnings go to stderr. Raises Failure (3) if nothing can be read."""

@@ -17,14 +17,14 @@ from hadelect.config import service_address, values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import DEFAULT_PATH
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.setup.conf import Wish, choose, text_of
 from hadelect.setup.files import Change, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout
 from hadelect.setup.parcel import read_parcel
-from hadelect.setup.pool import Step, entry_of, settings_in
-from hadelect.setup.schedulers import KNOWN, scheduler_named
+from hadelect.setup.pool import entry_of, settings_in
 
 UNITS = "etc/systemd/system"
 
@@ -42,7 +42,7 @@ class Report:
 
 
 @click.command()
-@click.option("--scheduler", metavar="NAME", help=f"{', '.join(KNOWN)}, or '/a/program ARGUMENTS'.")
+@click.option("--scheduler", metavar="NAME", help=f"{NAMES}, or '/a/program ARGUMENTS'.")
 @click.option(
     "--members",
     metavar="HOSTS",
@@ -169,10 +169,8 @@ def _wish(asked: dict[str, Any]) -> Wish:
     for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
         if not text.isprintable():
             raise SetupError(f"{text!r} has a character that cannot be printed; type it again")
-    question = f"The scheduler ({', '.join(KNOWN)}, or a program's path)"
-    scheduler = scheduler_named(
-        asked["scheduler"] or _ask("--scheduler", question, scheduler_named)
-    )
+    question = f"The scheduler ({NAMES}, or a program's path)"
+    scheduler = recipe_named(asked["scheduler"] or _ask("--scheduler", question, recipe_named))
     is_interview = not asked["scheduler"] or not (asked["members"] or scheduler.members)
     named = asked["members"] or ",".join(scheduler.members)
     members = _entries(

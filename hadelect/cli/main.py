@@ -24,6 +24,7 @@ COMMANDS = {
     "leader": ("hadelect.cli.leader", "leader", "Print the leader's HAD_LIST entry."),
     "explain": ("hadelect.cli.status", "explain", "Say why a member is or is not leader."),
     "history": ("hadelect.cli.history", "history", "Show what changed, when and why."),
+    "lost": ("hadelect.cli.lost", "lost", "Show the jobs that a failover has lost."),
     "replay": ("hadelect.cli.replay", "replay", "Replay what a flight recorder kept."),
     "handover": ("hadelect.cli.admin", "handover", "Move the leadership, planned, no overlap."),
     "drill": ("hadelect.cli.drill", "drill", "Prove that every member can run the scheduler."),

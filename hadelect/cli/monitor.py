@@ -272,6 +272,7 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
         warnings=tuple(state_warnings(view)),
+        faults=tuple(dict.fromkeys(text for row in reached.values() for text in row.faults)),
     )
 
 

@@ -15,7 +15,7 @@ from hadelect.runtime.telemetry.leaders import (
     reason_for,
     scheduler_runs,
 )
-from hadelect.runtime.telemetry.milestones import Milestone
+from hadelect.runtime.telemetry.milestones import Mark, Milestone
 
 Move = dict[str, Any]
 
@@ -27,6 +27,7 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
         if span is None or span.begin == -inf:
             continue
         why = reason_for(span, before)
+        gap, unserved = _gaps(before, span, runs, ordered)
         yield {
             "time": stamp_at(span.begin),
             "from": before.member if before else None,
@@ -35,27 +36,38 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
             "cause": span.first.cause if span.first else None,
             "because": without_operator(why.text, why.operator) if why else None,
             "operator": (why.operator or None) if why else None,
-            "gap_seconds": _gap(before, span, runs),
+            "gap_seconds": gap,
+            "unserved_seconds": unserved,
         }
 
 
-def _gap(before: Span | None, span: Span, runs: Sequence[Span]) -> float | None:
-    """From the end of the last scheduler to the first one of this leadership."""
+def _gaps(
+    before: Span | None, span: Span, runs: Sequence[Span], ordered: Sequence[Milestone]
+) -> tuple[float | None, float | None]:
+    """From the end of the last scheduler to the first one of this leadership, and to its answer."""
     own = (run for run in runs if run.member == span.member and span.begin <= run.begin <= span.end)
     first = next(own, None)
     if before is None or first is None or first.first is None:
-        return None
+        return None, None
     earlier = [run for run in runs if run.begin < span.begin]
     last = earlier[-1] if earlier else before
-    return round(max(0.0, first.begin - last.end), 3) if last.exact or last.heard else None
+    if not (last.exact or last.heard):
+        return None, None
+    end = last.end - (last.last.ended_before if last.last else 0.0)
+    serves = (one.at for one in ordered if one.kind is Mark.SERVES and one.member == span.member)
+    served = next((at for at in serves if first.begin <= at <= span.end), None)
+    return round(max(0.0, first.begin - end), 3), served and round(max(0.0, served - end), 3)
+
+
+def _length(seconds: float) -> str:
+    return f"{seconds * 1000:.0f} ms" if seconds < 1 else age(seconds)
 
 
 def move_line(move: Move) -> str:
-    gap = move["gap_seconds"]
-    if gap is None:
-        without = "gap not known"
-    else:
-        without = f"{f'{gap * 1000:.0f} ms' if gap < 1 else age(gap)} without a scheduler"
+    gap, unserved = move["gap_seconds"], move["unserved_seconds"]
+    without = "gap not known" if gap is None else f"{_length(gap)} without a scheduler"
+    if unserved is not None:
+        without += f", users served after {_length(unserved)}"
     by = f", by {move['operator']}" if move["operator"] else ""
     why = move["because"] or "the reason is in its own history"
     return f"{move['time']}  {move['from'] or '-'} -> {move['to']}  {without}  {why}{by}"

@@ -286,6 +286,7 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
     problems = [Text(line, style=colour) for line in health.fault_lines()]
     problems += [Text(f"warning: {text}", style="yellow") for text in other_warnings(view)]
+    problems += [Text(f"note: {text}") for text in view.notes]
     return Group(*parts, Text(), *problems) if problems else Group(*parts)
 
 

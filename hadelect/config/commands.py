@@ -14,21 +14,9 @@ from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
 ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
+PROBE_SUFFIXES = ("_INTERVAL", "_TIMEOUT", "_FAILURES")
+MODULE_PROBE_SECONDS = 40.0  # A busy scheduler makes its users wait half a minute, too.
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
-
-# The probe for condor_negotiator: it ends as soon as the kernel has run that process. A question
-# would not do: a healthy negotiator answers none during a long cycle. An idle one wakes every 5 s
-# (supervisor/spec.py). A wrapper script, which only waits, is not judged.
-NEGOTIATOR_RUNS = """
-cd "/proc/$HADELECT_PID" || exit 3
-head -zn 1 cmdline | grep -qz 'condor_negotiator$' || exit 0
-usage() { grep ctxt_switches status; cut -d ' ' -f 14,15 stat; }
-before=$(usage)
-while sleep 5 && [ "$(usage)" = "$before" ]; do :; done
-"""
-# Three failures take longer than its longest wait for a collector (60 s).
-NEGOTIATOR_PROBE = ErrandSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR_RUNS), 30)
-NEGOTIATOR_CHECKS = CheckSpec(interval=10, failures=3)
 
 
 def scheduler_argv(settings: Settings) -> tuple[str, ...]:
@@ -49,23 +37,20 @@ def errands_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ErrandSpe
         if settings.word("HAD_ARBITRATION") == "none":
             names.append((FENCE, FENCE, hooks))
     argvs = ((key, name, settings.arguments(name), limit) for key, name, limit in names)
-    found = {key: ErrandSpec(name, argv, limit) for key, name, argv, limit in argvs if argv}
-    if leads and has_built_in_probe(settings):
-        found["CHECK"] = NEGOTIATOR_PROBE
-    return tuple(found.items())
-
-
-def has_built_in_probe(settings: Settings) -> bool:
-    name = settings.controllee
-    is_negotiator = Path(settings.text(name)).name == "condor_negotiator"
-    return is_negotiator and not is_external(settings) and not settings.text(f"{name}_CHECK")
+    return tuple((key, ErrandSpec(name, argv, limit)) for key, name, argv, limit in argvs if argv)
 
 
 def check_of(settings: Settings) -> CheckSpec:
-    if has_built_in_probe(settings):
-        return NEGOTIATOR_CHECKS
     probe = f"{settings.controllee}_CHECK"
-    return CheckSpec(settings.seconds(f"{probe}_INTERVAL"), settings.count(f"{probe}_FAILURES"))
+    interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
+    if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
+        return CheckSpec(settings.seconds(interval), settings.count(failures))
+
+    def seconds(name: str) -> float:
+        return settings.seconds(name) if settings.is_set(name) else MODULE_PROBE_SECONDS
+
+    is_tuned = any(map(settings.is_set, names))
+    return CheckSpec(seconds(interval), settings.count(failures), seconds(timeout), is_tuned)
 
 
 def ready_of(settings: Settings) -> ErrandSpec | None:
@@ -109,8 +94,8 @@ def runnable(settings: Settings, spec: ErrandSpec) -> None:
 def _probe(settings: Settings, config: Config) -> None:
     probe = dict(config.errands).get("CHECK")
     name = f"{settings.controllee}_CHECK"
-    if probe is None or has_built_in_probe(settings):
-        for suffix in ("_INTERVAL", "_TIMEOUT", "_FAILURES"):
+    if probe is None:
+        for suffix in () if config.scheduler else PROBE_SUFFIXES:
             if settings.is_set(name + suffix) and not config.witness and not settings.text(name):
                 settings.warn(name + suffix, f"has no effect without {name}", f"set {name}")
         return

@@ -344,6 +344,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         errands=commands.errands_of(settings, leads=me not in witnesses),
         check=commands.check_of(settings),
         ready=commands.ready_of(settings),
+        scheduler=settings.text("HAD_SCHEDULER"),
         advertise=settings.path("HAD_ADVERTISE"),
         max_history=settings.size("MAX_HAD_HISTORY"),
         max_flight=_max_flight(settings),

@@ -80,6 +80,8 @@ class CheckSpec:
 
     interval: float = 10.0
     failures: int = 3
+    timeout: float = 0.0  # This is only for the probe of HAD_SCHEDULER.
+    is_tuned: bool = False  # The administrator has set one of these three.
 
 
 @frozen_struct
@@ -150,6 +152,7 @@ class Config:
     errands: tuple[tuple[str, ErrandSpec], ...] = ()
     check: CheckSpec = CheckSpec()
     ready: ErrandSpec | None = None
+    scheduler: str = ""  # HAD_SCHEDULER.
     advertise: Path | None = None  # HTCondor's condor_advertise, which may not be installed.
     max_history: int = 4_000_000  # Bytes; 0 = no limit.
     max_flight: int = 16_000_000  # Bytes of the flight recorder's files; 0 = off.

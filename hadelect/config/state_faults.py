@@ -9,24 +9,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.bind_mounts import second_copy_of
-from hadelect.config.model import ControlleeSpec
 from hadelect.config.mounts import mounts_within
-from hadelect.config.scheduler_state import discarding_option, state_place
 
 WILDCARDS = frozenset("*?[")
-# Many programs keep files in these directories, and each machine needs its own.
-SYSTEM_DIRECTORIES = (
-    "/etc",
-    "/home",
-    "/run",
-    "/tmp",  # noqa: S108 - No file is made there.
-    "/usr/local",
-    "/var/cache",
-    "/var/lib",
-    "/var/log",
-    "/var/spool",
-    "/var/tmp",  # noqa: S108 - No file is made there.
-)
 
 
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
@@ -52,7 +37,7 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
     for root in roots:
         for point in mounts_within(root):
             remedy = "mount it outside STATE_FILE, and put a symbolic link in its place"
-            if _is_same(point, root):
+            if is_same(point, root):
                 remedy = "mount the directory above it instead"
             yield f"STATE_FILE: {point} is a mount point, so no version is installed; {remedy}"
 
@@ -67,60 +52,7 @@ def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
             )
 
 
-def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield the settings with which the scheduler would start on something else than the state."""
-    if option := discarding_option(scheduler):
-        yield (
-            f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
-            " start; take that option out, and run `hadelect reload`"
-        )
-    yield from other_place(scheduler, roots)
-
-
-def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """The scheduler keeps its state outside STATE_FILE."""
-    place = state_place(scheduler)
-    if place is None:
-        return
-    real = Path(os.path.realpath(place.path))
-    if not any(_is_same(path, root) for path in (real, *real.parents) for root in roots):
-        yield (
-            f"STATE_FILE does not contain {real}, where {scheduler.name} keeps its state"
-            f" ({place.source}), so that is not replicated; put it into STATE_FILE on all members,"
-            " and restart the replication daemons"
-        )
-
-
-def crowded_state(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a warning for each root that is not the scheduler's alone.
-
-    `check config` does not fail for this, because replication works. It copies too much.
-    """
-    place = state_place(scheduler)
-    for text in files_of_others(roots, place.slurmd_spool if place else None):
-        yield (
-            f"STATE_FILE: {text}; stop the pool, move the state to a directory of its own, and name"
-            " that directory in STATE_FILE and in the scheduler's configuration"
-        )
-
-
-def files_of_others(roots: Sequence[Path], slurmd_spool: Path | None) -> Iterator[str]:
-    """Yield one sentence for each root that also holds the files of other programs."""
-    places = {Path(name): "files of other programs" for name in SYSTEM_DIRECTORIES}
-    if slurmd_spool is not None:
-        places.setdefault(slurmd_spool, f"SlurmdSpoolDir ({slurmd_spool})")
-    for root in roots:
-        if held := [what for place, what in places.items() if _contains(root, place)]:
-            yield f"{root} also holds {held[0]}, which replication would replace on every standby"
-
-
-def _contains(root: Path, place: Path) -> bool:
-    """Return whether `place` is at or below `root`, as it is written or after following links."""
-    real = Path(os.path.realpath(place))
-    return place.is_relative_to(root) or real.is_relative_to(os.path.realpath(root))
-
-
-def _is_same(one: Path, other: Path) -> bool:
+def is_same(one: Path, other: Path) -> bool:
     """Whether both name one entry, also through links and bind mounts. It need not exist yet."""
     try:
         return one.name == other.name and one.parent.samefile(other.parent)

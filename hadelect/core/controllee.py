@@ -25,6 +25,8 @@ from hadelect.core.events import (
     ReplicaChanged,
     Restart,
     Retry,
+    SchedulerStuck,
+    ServiceChanged,
     SupervisorReady,
 )
 from hadelect.core.frozen import replace
@@ -117,6 +119,22 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
         state.log(Kind.NOT_READY, because=asked.because)
     else:
         state.log(Kind.READY_TO_TAKE_OVER)
+
+
+def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
+    """A leader tells its job ids at once: its successor must not give them again."""
+    before, state.service, state.report_due = state.service, changed.report, state.now
+    if state.leading is not None and (before is None or before.ids != changed.report.ids):
+        say_alive(rules, state)
+
+
+def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
+    """End the scheduler as if its probes had failed. In a pause nothing is ended."""
+    runs_still = state.controllee.state is ControlleeState.RUNNING and stuck.term == state.term
+    if state.leading is not None and runs_still and not (state.leaving or rules.paused):
+        commands.stop_probing(state)
+        name = rules.identity.controllee
+        commands.end_hung(state, logged(Kind.STUCK, scheduler=name, because=stuck.because))
 
 
 def waits_to_start(state: State) -> bool:

@@ -1,7 +1,8 @@
 """Everything that can happen to a member."""
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.messages import DeathProof, Hello, Message
+from hadelect.core.log_events import LogEvent
+from hadelect.core.messages import DeathProof, Hello, Message, ServiceReport
 from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     ConfigId,
@@ -93,6 +94,29 @@ class ReadinessChanged:
 
 
 @frozen_struct
+class ServiceChanged:
+    """This member's findings about the scheduler's service have changed."""
+
+    report: ServiceReport
+
+
+@frozen_struct
+class ServiceLogged:
+    """The scheduler's module has something for the log and the history."""
+
+    event: LogEvent
+    warning: bool = False
+
+
+@frozen_struct
+class SchedulerStuck:
+    """The scheduler of this term will never answer again. No further probe is needed."""
+
+    term: Term
+    because: str
+
+
+@frozen_struct
 class ControlleeChanged:
     """The state of the process tree of `term`, verified by the supervisor.
 
@@ -169,6 +193,7 @@ class MakeWay:
     id: int
     to: Name
     because: str
+    cannot_save: bool = False  # Its disk is full, so it moves even without the last changes.
 
 
 @frozen_struct
@@ -275,6 +300,9 @@ Event = (
     | OrphanStillRunning
     | ForeignControllee
     | ReadinessChanged
+    | ServiceChanged
+    | ServiceLogged
+    | SchedulerStuck
     | ControlleeChanged
     | CommandFinished
     | ReplicaChanged

@@ -65,7 +65,7 @@ class Kind(Enum):
         "the primary {primary} has failed {failures} times soon after it took its place back, so it"
         " waits {wait_ms} s; once it is repaired: `hadelect handover --to {primary}`"
     )
-    RESIGNED = "{because}"
+    RESIGNED = "{because}"  # Its field `ended_ms` says how long ago the scheduler ended.
     LEASE_RAN_OUT = "its authority ran out: not enough members acked an Alive in time"
     LOCK_RAN_OUT = "its authority ran out: it could not renew the lock in time"
     REMOVED = "it was removed from the pool: its scheduler is killed"
@@ -117,6 +117,11 @@ class Kind(Enum):
     PROBE_UNKNOWN = "the probe of {scheduler} tells nothing: {because}"
     PROBE_PASSED = "{scheduler} is well again"
     HANGS = "{scheduler} hangs: {failures} probes in a row failed ({because})"
+    STUCK = "{scheduler} hangs: {because}"
+    SERVES = "{scheduler} answers its users"
+    IDS_VOID = "the last changes are lost: job ids {first} to {last} are void; known jobs: {jobs}"
+    JOB_LOST = "job {job} is lost: user {user}, directory {directory}, script {script}"
+    SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"
 
     # The replicated state.

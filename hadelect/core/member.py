@@ -49,6 +49,9 @@ from hadelect.core.events import (
     ReplicationLogged,
     Restart,
     Retry,
+    SchedulerStuck,
+    ServiceChanged,
+    ServiceLogged,
     Shutdown,
     SupervisorReady,
     Tick,
@@ -282,6 +285,12 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             controllee.on_foreign(rules, state, event)
         case ReadinessChanged():
             controllee.on_readiness(state, event)
+        case ServiceChanged():
+            controllee.on_service(rules, state, event)
+        case ServiceLogged():
+            state.emit(event.event, warning=event.warning)
+        case SchedulerStuck():
+            controllee.on_stuck(rules, state, event)
         case ControlleeChanged():
             controllee.on_controllee(rules, state, event)
         case CommandFinished():

@@ -43,6 +43,35 @@ class Controllee:
     restarts: int = 0
 
 
+Facts = tuple[tuple[str, str], ...]  # Only a scheduler's module knows what these pairs mean.
+
+
+@frozen_struct
+class JobIds:
+    """What the pool remembers of the job ids that were given (runtime/service/ledger.py)."""
+
+    serial: int = 0  # The higher one is the newer entry. 0 means that there is none.
+    next_id: int = 0  # All ids before this one are used. 0 means that it is unknown.
+    is_closed: bool = False  # The scheduler was stopped as planned, and has saved `next_id`.
+    # The last start that skipped ids: its time in seconds since 1970, the ids, and the known jobs.
+    lost_at: int = 0
+    first_void: int = 0
+    last_void: int = 0
+    lost_jobs: int = 0
+
+
+@frozen_struct
+class ServiceReport:
+    """What a member with HAD_SCHEDULER has found. The election only carries it to the others."""
+
+    unserved: str = ""  # Why it gets no answer from the scheduler of `term`.
+    term: Term = Term(0)
+    facts: Facts = ()
+    ids: JobIds = JobIds()
+    faults: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
 @frozen_struct
 class PeerState:
     """A member's report about itself, sent to every peer."""
@@ -74,6 +103,7 @@ class PeerState:
     has_made_way: bool = False  # It has left a leadership because of its trouble (cooldown.py).
     twins: tuple[Name, ...] = ()  # It has seen two machines under each of these names.
     faults: tuple[str, ...] = ()  # What degrades the pool, although this member may be fit.
+    service: ServiceReport | None = None  # None means that it runs without HAD_SCHEDULER.
 
 
 @frozen_struct

@@ -767,6 +767,7 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
         for peer in state.peers
         if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now)
     ]
+    faults += state.service.faults if state.service else ()
     if state.fitness.foreign and rules.never_leads:
         faults.append(f"on {rules.me}: {state.fitness.foreign}")
     if state.leading and state.fitness.is_unable and not why_stopped(state):
@@ -820,4 +821,5 @@ def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
         has_made_way=state.fitness.has_made_way,
         twins=tuple([peer.name for peer in state.peers if peer.has_twin]),
         faults=faults_of(rules, state, now),
+        service=state.service,
     )

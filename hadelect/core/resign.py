@@ -70,7 +70,7 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     leaving = state.leaving
     if leaving is None:
         leaving = ResignState(replica_gate.successor(rules, state), Cause.UNFIT, event.because)
-    state.leaving = replace(leaving, secret=event.secret)
+    state.leaving = replace(leaving, secret=event.secret, ended_at=state.now)
     commands.undo(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)
 
@@ -99,7 +99,8 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     state.leaving = None
     state.objected = True  # Do not object to a successor that has no secret and asks for pre-votes.
     state.hooks = replace(state.hooks, farewell=rules.me if planned else None)
-    resigned = logged(Kind.RESIGNED, because=leaving.because)
+    ended_ms = 0 if leaving.ended_at is None else state.now - leaving.ended_at
+    resigned = logged(Kind.RESIGNED, because=leaving.because, ended_ms=ended_ms)
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
     state.send(rules.peers, word)
@@ -130,7 +131,8 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
         refusal = f"{rules.me} does not lead any more"
     else:
         refusal = cooldown.make_way_refusal(rules, state, asked)
-    if refusal := refusal or move_refusal(rules, state, asked.to):
+    harm = replica_gate.copy_refusal if asked.cannot_save else move_refusal
+    if refusal := refusal or harm(rules, state, asked.to):
         state.answer(asked.id, refusal, ok=False)
         return
     trouble = f"as leader: {asked.because}; once that is repaired: `hadelect retry {rules.me}`"
@@ -291,9 +293,11 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
 def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
     """Return why that member cannot take the service address or the state, or "" if it can."""
     says = state.peer(to).standing if to else None
-    if says is None or not says.is_unable:
-        return ""
-    return f"{to} cannot take over: {says.unready_because}; `hadelect {override}` moves anyway"
+    return cannot_take_over(to, says.unready_because, override) if says and says.is_unable else ""
+
+
+def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
+    return f"{to} cannot take over: {because}; `hadelect {override}` moves anyway"
 
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:

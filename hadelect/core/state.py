@@ -12,7 +12,7 @@ from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Se
 from hadelect.core.events import Drain
 from hadelect.core.frozen import Frozen, astuple, frozen_struct, replace
 from hadelect.core.log_events import Kind, LogEvent, logged
-from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState
+from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState, ServiceReport
 from hadelect.core.text import not_known
 from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
@@ -222,6 +222,7 @@ class ResignState:
     command: int = 0  # The operator's command to answer at the end; 0 = none.
     secret: str = ""  # Known already; Resign waits for HAD_POST_STOP.
     unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in Resign.
+    ended_at: Millis | None = None  # When the scheduler was verified dead.
     insists: bool = False  # The operator wants this successor, even if it cannot take over.
     is_drain: bool = False  # A drain without --force. It is taken back if it is called off.
     called_off: str = ""  # Why the successor cannot take over, if no other member could either.
@@ -361,6 +362,7 @@ class State(Frozen):
     relapses: int = 0  # Cooldowns in a row, the present one included.
     ask_at: Millis | None = None  # When the primary asks for its place.
     spares: Name | None = None  # The leader that a new primary does not ask, because of a reload.
+    service: ServiceReport | None = None  # This is our own report, if HAD_SCHEDULER is set.
     primary: PrimaryReturns = PrimaryReturns()
     draining: PendingDrain | None = None  # Meanwhile it reports that it is drained.
     ending: bool = False  # Shutdown: after the leadership, write the record, say Goodbye, quit.

@@ -50,6 +50,9 @@ from hadelect.core.events import (
     ReplicationLogged,
     Restart,
     Retry,
+    SchedulerStuck,
+    ServiceChanged,
+    ServiceLogged,
     Shutdown,
     SupervisorReady,
     Tick,
@@ -265,6 +268,12 @@ def happening(event: Event) -> str:
             return f"hears {sender}: {words(message)}"
         case PeerRefused(sender, why):
             return refusal_in_words(sender, why)
+        case ServiceChanged(report):
+            return f"its findings on the service: {report.unserved or 'nothing is unanswered'}"
+        case ServiceLogged(logged_event):
+            return f"the scheduler's module says: {logged_event}"
+        case SchedulerStuck(term, why):
+            return f"the scheduler of term {term} is stuck: {why}"
         case HandshakeFailed(peer, why):
             return f"cannot verify {peer}: {why}"
         case DeathNotice(proof):

@@ -52,6 +52,8 @@ class What(Enum):
     REPLICATION = "replication"
     CLOCKS = "clocks"
     PAUSED = "paused"
+    JOBS_LOST = "jobs_lost"
+    FAULT = "fault"
 
 
 CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FAILED)
@@ -84,6 +86,7 @@ class Present:
     paused_since: float | None = None  # Nobody takes over since then: an operator asked for that.
     paused: str = ""  # Who it was, and why.
     warnings: tuple[tuple[str, str], ...] = ()  # About the replicated state: member and text.
+    faults: tuple[str, ...] = ()  # What the members see that degrades the pool, as in `status`.
 
 
 @frozen_struct
@@ -110,6 +113,7 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
         *clocks(present, limits),
         *old_copies(present, limits),
         *warned_copies(present),
+        *faults(present),
         *forgotten_pause(present),
     ]
     return merged(found, 0)
@@ -336,6 +340,9 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             what, subject = What.HOOK, f"{event.member} {event.other}"
         elif event.kind is Mark.STATE_LOST:
             what = What.REPLICATION
+        elif event.kind is Mark.JOBS_LOST:  # Each loss is announced.
+            what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
+            text += "; `hadelect lost` names them"
         elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
             what, text = What.UNFIT, f"{event.member} gave up its place as leader: {event.text}"
         else:
@@ -414,6 +421,12 @@ def warned_copies(present: Present) -> Iterator[Failure]:
     for member, warning in present.warnings:
         subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
         yield Failure(What.REPLICATION, f"{member}: {warning}", present.now, None, subject)
+
+
+def faults(present: Present) -> Iterator[Failure]:
+    """All faults are one failure, because several members often see the same."""
+    if present.faults:
+        yield Failure(What.FAULT, "; ".join(present.faults), present.now)
 
 
 # --- Several failures that are one ---

@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged")
+    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes")
     POOL_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -27,6 +27,7 @@ class StatusReply(_message.Message):
     SERVICE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     FAILURES_LEFT_FIELD_NUMBER: _ClassVar[int]
     TAGGED_FIELD_NUMBER: _ClassVar[int]
+    NOTES_FIELD_NUMBER: _ClassVar[int]
     pool: str
     leader: str
     term: int
@@ -41,7 +42,8 @@ class StatusReply(_message.Message):
     service_address: str
     failures_left: int
     tagged: _containers.RepeatedCompositeFieldContainer[TaggedWarning]
-    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ...) -> None: ...
+    notes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TaggedWarning(_message.Message):
     __slots__ = ("kind", "text", "member", "because")
@@ -400,7 +402,7 @@ class ReloadedVariable(_message.Message):
     def __init__(self, name: _Optional[str] = ..., old: _Optional[str] = ..., new: _Optional[str] = ..., outcome: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class CommandReply(_message.Message):
-    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning")
+    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning", "successor_is_unable")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -408,6 +410,7 @@ class CommandReply(_message.Message):
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    SUCCESSOR_IS_UNABLE_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     leader: str
@@ -415,7 +418,8 @@ class CommandReply(_message.Message):
     paused: str
     needs_consent: bool
     warning: str
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ...) -> None: ...
+    successor_is_unable: bool
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ..., successor_is_unable: _Optional[bool] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("member",)

@@ -132,7 +132,7 @@ class Envelope(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ..., ask_state: _Optional[_Union[StateRound, _Mapping]] = ..., state_reply: _Optional[_Union[StateRound, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state", "examine")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -145,6 +145,7 @@ class OperateRequest(_message.Message):
     HOLD_FIELD_NUMBER: _ClassVar[int]
     DRILL_FIELD_NUMBER: _ClassVar[int]
     RESTORE_STATE_FIELD_NUMBER: _ClassVar[int]
+    EXAMINE_FIELD_NUMBER: _ClassVar[int]
     pool: str
     sender: str
     protocol: int
@@ -157,7 +158,8 @@ class OperateRequest(_message.Message):
     hold: _control_pb2.HoldRequest
     drill: _control_pb2.DrillRequest
     restore_state: _control_pb2.RestoreStateRequest
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ..., restore_state: _Optional[_Union[_control_pb2.RestoreStateRequest, _Mapping]] = ...) -> None: ...
+    examine: ExamineRequest
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ..., restore_state: _Optional[_Union[_control_pb2.RestoreStateRequest, _Mapping]] = ..., examine: _Optional[_Union[ExamineRequest, _Mapping]] = ...) -> None: ...
 
 class Leadership(_message.Message):
     __slots__ = ("term", "leader")
@@ -192,7 +194,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -220,6 +222,7 @@ class Standing(_message.Message):
     HAS_MADE_WAY_FIELD_NUMBER: _ClassVar[int]
     TWINS_FIELD_NUMBER: _ClassVar[int]
     FAULTS_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -247,7 +250,54 @@ class Standing(_message.Message):
     has_made_way: bool
     twins: _containers.RepeatedScalarFieldContainer[str]
     faults: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ...) -> None: ...
+    service: ServiceReport
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ...) -> None: ...
+
+class ServiceReport(_message.Message):
+    __slots__ = ("unserved", "term", "facts", "ids", "warnings")
+    UNSERVED_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    FACTS_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    unserved: str
+    term: int
+    facts: _containers.RepeatedCompositeFieldContainer[ServiceFact]
+    ids: JobIds
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ServiceFact(_message.Message):
+    __slots__ = ("name", "value")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: str
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+
+class JobIds(_message.Message):
+    __slots__ = ("serial", "next_id", "is_closed", "lost_at", "first_void", "last_void", "lost_jobs")
+    SERIAL_FIELD_NUMBER: _ClassVar[int]
+    NEXT_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_CLOSED_FIELD_NUMBER: _ClassVar[int]
+    LOST_AT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_VOID_FIELD_NUMBER: _ClassVar[int]
+    LAST_VOID_FIELD_NUMBER: _ClassVar[int]
+    LOST_JOBS_FIELD_NUMBER: _ClassVar[int]
+    serial: int
+    next_id: int
+    is_closed: bool
+    lost_at: int
+    first_void: int
+    last_void: int
+    lost_jobs: int
+    def __init__(self, serial: _Optional[int] = ..., next_id: _Optional[int] = ..., is_closed: _Optional[bool] = ..., lost_at: _Optional[int] = ..., first_void: _Optional[int] = ..., last_void: _Optional[int] = ..., lost_jobs: _Optional[int] = ...) -> None: ...
+
+class ExamineRequest(_message.Message):
+    __slots__ = ("facts",)
+    FACTS_FIELD_NUMBER: _ClassVar[int]
+    facts: _containers.RepeatedCompositeFieldContainer[ServiceFact]
+    def __init__(self, facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ...) -> None: ...
 
 class PoolConfig(_message.Message):
     __slots__ = ("id", "now", "before")

@@ -33,6 +33,8 @@ from hadelect.runtime.membership import Membership, in_force, proposed
 from hadelect.runtime.net import tls
 from hadelect.runtime.store import Store, StoreError, preview
 from hadelect.runtime.telemetry import history
+from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
+from hadelect.schedulers.table import service_of, wrong_module
 
 
 class Refusal(Enum):
@@ -268,6 +270,14 @@ def certificate_warnings(subject: Subject) -> Iterator[str]:
             yield ends
 
 
+def obstacles_to_serving(subject: Subject) -> Iterable[str]:
+    """These are only warnings here. The daemon finds them too, and its member is then not ready."""
+    config = subject.config
+    is_usable = subject.is_here and not any(wrong_module(config))
+    service = service_of(lambda: config) if is_usable else None
+    return [one.text for one in service.obstacles(in_doubt=False)] if service else ()
+
+
 # --- STATE_FILE ---
 
 
@@ -277,11 +287,11 @@ def state_paths(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
 
 def state_of_scheduler(subject: Subject, spec: ReplicationSpec) -> Iterator[str]:
     yield from (mount.fault for mount in bind_mounts(spec.roots))
-    yield from state_faults.scheduler_faults(subject.config.controllee, spec.roots)
+    yield from scheduler_faults(subject.config.controllee, spec.roots)
 
 
-def crowded_state(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
-    return state_faults.crowded_state(subject.config.controllee, spec.roots)
+def state_of_others(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return crowded_state(subject.config.controllee, spec.roots)
 
 
 # --- The list ---
@@ -298,6 +308,7 @@ def _of_config(find: Callable[[Config], Iterable[str]]) -> Find:
 CHECKS = (
     Check(record, Refusal.HAD_START),
     Check(certificate, Refusal.HAD_START),  # It needs the membership that `record` has read.
+    Check(_of_config(wrong_module), Refusal.HAD_START),
     Check(log_file, Refusal.HAD_START),
     Check(history_file, Refusal.HAD_START),
     Check(http_address, Refusal.HAD_START),
@@ -315,7 +326,8 @@ CHECKS = (
     Check(_of_config(missing_arping)),
     Check(_of_config(place_warnings)),
     Check(address_trouble),
+    Check(obstacles_to_serving),
     Check(_of_config(missing_guard)),
-    Check(_if_replicated(crowded_state)),
+    Check(_if_replicated(state_of_others)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)

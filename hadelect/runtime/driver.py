@@ -114,6 +114,7 @@ class World:
     supervisor: SupervisorPort
     observers: Sequence[Observer] = ()
     replication: ErrandPort | None = None
+    errands: ErrandPort | None = None  # If it is there, it stands in front of the supervisor's.
 
 
 @dataclasses.dataclass(slots=True)
@@ -344,10 +345,11 @@ class Driver:
     def run_errand(self, effect: effects.Run) -> None:
         world = self._world
         beside = world.replication if effect.errand in OF_STATE else None
-        (beside or world.supervisor.errands).run(effect)
+        (beside or world.errands or world.supervisor.errands).run(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
-        self._world.supervisor.errands.cancel(effect)  # Only the one that runs this command reacts.
+        errands = self._world.errands or self._world.supervisor.errands
+        errands.cancel(effect)  # Only the one that runs this command reacts.
         if self._world.replication is not None:
             self._world.replication.cancel(effect)
 

@@ -7,7 +7,7 @@ by its own service, and condor_had at a peer's address.
 3. A program that runs all kinds of things (a shell, Python, `sleep`) counts only with the same
    arguments. A script counts by its own path.
 4. A process counts only if it belongs to root or to the scheduler's user, and if it may use this
-   pool's configuration or state (config/scheduler_instance.py).
+   pool's configuration or state (schedulers/instance.py).
 5. A witness looks, too. It may be the former head node, whose old service is still enabled.
 """
 
@@ -17,12 +17,10 @@ import functools
 import os
 import re
 import shutil
-import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec
-from hadelect.config.scheduler_instance import PoolScheduler, Process
 from hadelect.core.events import ForeignControllee
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
@@ -30,6 +28,7 @@ from hadelect.core.vocabulary import Name
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Observer
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.schedulers.instance import PoolScheduler, Process
 from hadelect.supervisor.linux import start_time
 
 GENERAL = re.compile(
@@ -231,43 +230,22 @@ def _scheduler_of(config: Config) -> ControlleeSpec:
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec
 
 
-# --- HTCondor's own HAD at a member's address ---
+# --- The scheduler's own failover at a member's address, such as condor_had ---
 #
 # It elects a leader of its own, whose scheduler may run beside ours: log and status must say so.
 
-CONDOR_HAD_RUNS = (
-    "condor_had runs there and may start a second scheduler;"
-    " take HAD out of its DAEMON_LIST and run condor_reconfig there"
-)
-# HTCondor's DC_QUERY_INSTANCE, which each of its daemons answers to everybody. A packet begins with
-# one byte (1 = the last packet of a message) and the length of the rest.
-QUESTION = struct.pack(">BIq", 1, 8, 60045)
-ANSWER = struct.pack(">BI", 1, 16)  # Then 16 hexadecimal digits.
-
-
-async def is_condor_daemon_at(ip: str, port: int, seconds: float) -> bool:
-    """Whether a daemon of HTCondor answers there within `seconds`."""
-    writer = None
-    try:
-        async with asyncio.timeout(seconds):
-            reader, writer = await asyncio.open_connection(ip, port)
-            writer.write(QUESTION)
-            return await reader.readexactly(len(ANSWER)) == ANSWER
-    except (OSError, EOFError):  # TimeoutError is an OSError.
-        return False
-    finally:
-        if writer is not None:
-            writer.transport.abort()
-
 
 class LeadsBeside(Observer):
-    """Warns when this member begins to lead while condor_had runs at a peer's address."""
+    """Warns when this member begins to lead while such a rival runs at a peer's address."""
 
-    def __init__(self, found: Callable[[], Iterable[Name]], warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, found: Callable[[], Mapping[Name, str]], warn: Callable[[str], None]
+    ) -> None:
+        """`found` returns the warning for each peer that has a rival."""
         self._found = found
         self._warn = warn
 
     def stepped(self, old: State, new: State) -> None:
         if old.leading is None and new.leading is not None:
-            for name in self._found():
-                self._warn(f"this member leads beside {name}: {CONDOR_HAD_RUNS}")
+            for name, warning in self._found().items():
+                self._warn(f"this member leads beside {name}: {warning}")

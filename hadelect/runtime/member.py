@@ -7,6 +7,7 @@ that several members can live in one process, as they do in tests.
 import asyncio
 import contextlib
 import secrets
+import time
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
@@ -23,7 +24,7 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event, MakeWay, Reloaded
+from hadelect.core.events import CommandFinished, Event, MakeWay, Reloaded
 from hadelect.core.explain import explain
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
@@ -37,6 +38,7 @@ from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver
 from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
 from hadelect.runtime.admin.drill import Drill, DrillDeps
+from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView, served
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import (
@@ -75,16 +77,18 @@ from hadelect.runtime.net.wire import Wire
 from hadelect.runtime.readiness import Readiness, keep_asking
 from hadelect.runtime.reload import Found, Outcome, Reloader, differences, with_agreed_lists
 from hadelect.runtime.replication_client import client_of
+from hadelect.runtime.service.watch import ServiceWatch, WatchDeps
 from hadelect.runtime.service_address import Keeper, KeeperDeps
 from hadelect.runtime.stand_in import StandIn
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
-from hadelect.runtime.telemetry.collector_ad import CollectorAd
+from hadelect.runtime.telemetry.advertising import Advertising
 from hadelect.runtime.telemetry.history import History, HistoryReader, entry_for
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.runtime.telemetry.recorder import recorder_of
 from hadelect.runtime.threads import in_a_daemon_thread, in_a_thread
+from hadelect.schedulers.table import service_of
 from hadelect.supervisor.linux import Notifier, set_timer_slack
 from hadelect.supervisor.packets import Body
 
@@ -100,6 +104,7 @@ def same_run(one: Controllee, other: Controllee) -> bool:
 
 class SupervisorLink(SupervisorPort, Protocol):
     fence_kind: str
+    prelude: tuple[str, ...]
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None: ...
     def adjust(self, config: Config, program: Body | None) -> None: ...
@@ -133,10 +138,10 @@ class Member:
         self.recorder = recorder_of(prepared.config)
         own = own_rules(prepared.config, prepared.store.found.record, prepared.membership.voters)
         self.driver = Driver(own, around.core, around.crashed)
-        self.hear = self.driver.hear
         self._readiness = Readiness(self.hear)
         self._supervisor: SupervisorLink | None = None
         config = self.config = prepared.config
+        self._service = self._new_service_watch()
         self._reloads = Reloader(self, around.read or (lambda: prepared.config))
         self._config_changed = asyncio.Event()
         self._runs_with = (Controllee(), self.config)  # A scheduler, and what it was started with.
@@ -171,6 +176,7 @@ class Member:
             self._reloads.reload,
             self._drill.step,
             self._restorer,
+            self._service,
         )
         self._commands = commands = Commands(deps)
         store = prepared.store
@@ -184,12 +190,26 @@ class Member:
         self._http: HttpServer | None = None
         self._stand_in = StandIn(around.stand_in, self.log.info) if around.stand_in else None
         self._replication = client_of(config, self.driver, self.metrics.replicas, self._stand_in)
-        self._ad = CollectorAd(lambda: (self.config, self.rules), self.log.warning)
+        self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(lambda: self.config, self.hear)
         self._address = self._new_address_keeper()
         interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
+
+    def hear(self, event: Event) -> None:
+        errands = self._service.errands if self._service else None
+        if not (errands and isinstance(event, CommandFinished) and errands.takes(event)):
+            self.driver.hear(event)
+
+    def _new_service_watch(self) -> ServiceWatch | None:
+        service = service_of(lambda: self.config)
+        if service is None:
+            return None
+        deps = WatchDeps(
+            self.driver, lambda: self.config, self._readiness.grader(), self.log.warning
+        )
+        return ServiceWatch(service, deps)
 
     def _new_drill(self) -> Drill:
         async def hand_over(request: HandoverRequest) -> CommandReply:
@@ -242,10 +262,13 @@ class Member:
         readers = EventReaders(self.log, self._prepared.history, self.metrics, self._systemd)
         self._events = events = EventLog(self.rules, readers, self._took_part)
         beside = self._replication
-        alarm = LeadsBeside(self.peers.with_condor_had, self.log.warning)
+        alarm = LeadsBeside(self.peers.rivals, self.log.warning)
         some = (self.recorder, events, self.watchers, self._pulse, self._ad, alarm, beside)
-        watching = tuple(one for one in (*some, self._address, self._drill) if one is not None)
-        world = World(self, self.datagrams, store, supervisor, watching, beside)
+        watching = tuple(
+            one for one in (*some, self._address, self._drill, self._service) if one is not None
+        )
+        errands = self._service.attach(supervisor) if self._service else None
+        world = World(self, self.datagrams, store, supervisor, watching, beside, errands)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
         self._tell_of_file()
@@ -269,6 +292,8 @@ class Member:
             self._task(keep_asking(config, state, self._readiness.teller(), self._make_way))
         if self._address is not None:
             self._task(self._address.keep())
+        if self._service is not None:
+            self._task(self._service.keep())
         lasting = set(self._tasks)
         while not self.driver.ended.done():
             waited = {self.driver.ended, *lasting}
@@ -415,6 +440,7 @@ class Member:
         facts = replace(self._facts, warnings=tuple(warnings), other_files=other_files)
         reply = status_of(facts, digests, self.driver.state, self.driver.now)
         reply.replication = self._hello.replication
+        reply.notes.extend(self._service.ledger.notes(time.time()) if self._service else ())
         if address := self.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:
@@ -572,6 +598,7 @@ class Member:
             peer = self.driver.state.peer(name)
             differs = bool(digest) and digest != own and reaches(self.rules, peer, self.driver.now)
             self.metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
+        self.metrics.pool_status.set(judge_pool(self.status()).code)
         self.metrics.proved.clear()
         for name in self.rules.identity.members:
             self.metrics.proved.labels(name).set(self._prepared.proofs.passed.get(name, 0))

@@ -25,6 +25,7 @@ from hadelect.core.vocabulary import (
 from hadelect.runtime.machine_id import machine_id
 from hadelect.runtime.memory import Voters, voters_of
 from hadelect.runtime.store import LAST_SECONDS, Preview, Store, StoreError
+from hadelect.schedulers.table import with_built_in_probe
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -159,6 +160,7 @@ def rules_of(
     if not members:
         members = tuple(Name(address.name) for address in config.members)
         witnesses = tuple(Name(address.name) for address in config.witnesses)
+    config = with_built_in_probe(config)
     rules = Rules(
         me=Name(config.me.name),
         identity=Identity(
@@ -176,7 +178,7 @@ def rules_of(
         restart_limit=config.restart_limit,
         restart_window_ms=millis(config.restart_window),
         unfit_cooldown_ms=millis(config.unfit_cooldown),
-        errands=tuple(CommandKind(key) for key, _ in config.errands),
+        errands=errands_of(config),
         check_interval_ms=millis(config.check.interval),
         check_failures=config.check.failures,
         check_digest=check_digest(config),
@@ -185,6 +187,19 @@ def rules_of(
         max_lag_ms=millis(config.replication.max_lag if config.replication else config.max_lag),
     )
     return with_short_waits(rules)
+
+
+def errands_of(config: Config) -> tuple[CommandKind, ...]:
+    """The steps of a scheduler's module are run as parts of these hooks (service/errands.py)."""
+    kinds = [CommandKind(key) for key, _ in config.errands]
+    if config.scheduler and not config.witness:
+        kinds += [
+            CommandKind.PRE_START,
+            CommandKind.PRE_STOP,
+            CommandKind.POST_STOP,
+            CommandKind.CHECK,
+        ]
+    return tuple(dict.fromkeys(kinds))
 
 
 _SALT = secrets.token_bytes(16)  # Per process: a recorded digest does not help to guess.

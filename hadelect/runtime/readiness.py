@@ -12,20 +12,18 @@ import os
 import subprocess
 from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config, ErrandSpec
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
-from hadelect.runtime import collectors
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.schedulers.table import program_of
 
 UNKNOWN = "its first check is under way"
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0  # Until the next question.
 LEADER_SECONDS = 3.0
-NEGOTIATOR = "condor_negotiator"
 
 Tell = Callable[[str], None]  # Gets why the scheduler would be of no use here; "" = it would.
 HandOver = Callable[[str, str], Awaitable[bool]]  # To whom, and why. Whether it was accepted.
@@ -43,9 +41,17 @@ class Readiness:
         self._reasons.append(ReadinessChanged("", unable))
         return partial(self._tell, len(self._reasons) - 1)
 
+    def grader(self) -> Callable[[ReadinessChanged], None]:
+        """For one more part, whose reasons are not all equally grave."""
+        self._reasons.append(ReadinessChanged(""))
+        return partial(self._set, len(self._reasons) - 1)
+
     def _tell(self, part: int, because: str) -> None:
+        self._set(part, replace(self._reasons[part], because=because))
+
+    def _set(self, part: int, reason: ReadinessChanged) -> None:
         before = self._gravest()
-        self._reasons[part] = replace(self._reasons[part], because=because)
+        self._reasons[part] = reason
         if self._gravest() != before:
             self._hear(self._gravest())
 
@@ -61,12 +67,12 @@ async def keep_asking(
         tell(UNKNOWN)
     while True:
         leads, leader = state().leading is not None, state().leader or ""
-        if leads and config().ready is None and _runs_negotiator(config()):
-            await _leave_empty_collector(config(), tell, hand_over)
+        if leads and config().ready is None and _needs_warm_up(config()):
+            await _leave_if_cold(config(), tell, hand_over)
             await asyncio.sleep(LEADER_SECONDS)
             continue
         because, gap = "", READY_SECONDS
-        if not leader and config().ready is None and _runs_negotiator(config()):
+        if not leader and config().ready is None and _needs_warm_up(config()):
             because, gap = UNKNOWN, UNKNOWN_SECONDS  # There is no collector to compare with yet.
         elif not leads and _is_asked(config()):
             because = await _ask(config(), leader)
@@ -75,26 +81,24 @@ async def keep_asking(
         await asyncio.sleep(gap)
 
 
-async def _leave_empty_collector(config: Config, tell: Tell, hand_over: HandOver) -> None:
+async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
     """It asks twice: a user's first jobs reach one collector a moment before the other."""
-    better = await _could_match_instead(config)
+    better, because = await _warmer_members(config)
     if better:
         await asyncio.sleep(LEADER_SECONDS)
-        better = await _could_match_instead(config)
-    because = f"the collector on {config.me.host} knows no slots or no idle jobs, and another does"
+        better, because = await _warmer_members(config)
     tell(because if better else "")
     for member in better:
         if await hand_over(member.name, because):
             return
 
 
-async def _could_match_instead(config: Config) -> list[Address]:
+async def _warmer_members(config: Config) -> tuple[list[Address], str]:
+    ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
     try:
-        return await in_a_daemon_thread(
-            "readiness", lambda: collectors.could_match_instead(config.me, config.members)
-        )
+        return await in_a_daemon_thread("readiness", ask)
     except OSError:
-        return []
+        return [], ""
 
 
 async def _ask(config: Config, leader: str) -> str:
@@ -105,19 +109,18 @@ async def _ask(config: Config, leader: str) -> str:
 
 
 def _is_asked(config: Config) -> bool:
-    return config.ready is not None or _runs_negotiator(config)
+    return config.ready is not None or _needs_warm_up(config)
 
 
-def _runs_negotiator(config: Config) -> bool:
-    argv = config.controllee.argv
-    return bool(argv) and Path(argv[0]).name == NEGOTIATOR
+def _needs_warm_up(config: Config) -> bool:
+    return program_of(config.controllee).needs_warm_up
 
 
 def why_not(config: Config, leader: str) -> str:
     """Runs in a thread. `leader`: its entry in HAD_LIST, or ""."""
     if config.ready is not None:
         return _answer_of(config.ready, config, leader)
-    return collectors.lacks_ads(config.me, config.members)
+    return program_of(config.controllee).warm_up_lacks(config.me, config.members)
 
 
 def _answer_of(command: ErrandSpec, config: Config, leader: str) -> str:

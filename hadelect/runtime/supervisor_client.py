@@ -23,6 +23,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import PLANNED, CommandKind, ControlleeState, Outcome, Term
 from hadelect.runtime.telemetry.log import OnOutput, OutputReader, readers
+from hadelect.schedulers.table import default_environment, with_built_in_probe
 from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
@@ -112,6 +113,7 @@ def program_body(config: Config) -> Body:
     return {
         "argv": list(argv),
         "environment": [list(pair) for pair in controllee.environment],
+        "defaults": [list(pair) for pair in default_environment(controllee).items()],
         "user": user_of(controllee) if argv and controllee.user else None,
     }
 
@@ -301,7 +303,8 @@ class Errands:
 
     def adjust(self, config: Config) -> None:
         """Apply a reload. Running commands end as they began."""
-        self._specs = {CommandKind(name): spec for name, spec in config.errands}
+        errands = with_built_in_probe(config).errands
+        self._specs = {CommandKind(name): spec for name, spec in errands}
 
     def probe_as(self, program: Body) -> None:
         """A start runs this program: the probe gets its environment and user."""
@@ -452,6 +455,7 @@ class SupervisorClient:
         self.errands = Errands(self._send, on_event, on_output)
         self.fence_kind = ""  # namespace, cgroup, subreaper, none (a witness); "" = not ready.
         self.init_pid = 0
+        self.prelude: tuple[str, ...] = ()  # The next start runs this command first.
 
     # --- commands ---
 
@@ -489,7 +493,8 @@ class SupervisorClient:
         if self._program:
             self.errands.probe_as(self._program)
         self._expect(effect.deadline)
-        self._send({"do": "start", "term": effect.term, "deadline": effect.deadline})
+        prelude, self.prelude = {"prelude": list(self.prelude)} if self.prelude else {}, ()
+        self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
 
     def extend(self, effect: Extend) -> None:
         if self._ending:

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hadelect.config.values import is_literal
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError
 
 DAYS = 5 * 365
 AUTHORITY_DAYS = 30 * 365

@@ -14,9 +14,8 @@ from hadelect.config.shared_place import (
     mounts_to_guard,
     unmounted,
 )
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.setup.pool import HAD_PORT, REPLICATION_PORT, with_port
-from hadelect.setup.schedulers import Scheduler
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # What `init` chooses, or has an option for: no --set may change it behind its back.
@@ -31,7 +30,7 @@ CHOSEN = re.compile(
 class Wish:
     """What the administrator has asked for."""
 
-    scheduler: Scheduler
+    scheduler: Recipe
     members: tuple[Address, ...]
     witnesses: tuple[Address, ...]
     address: ServiceAddress | None

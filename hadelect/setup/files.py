@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError
 
 PUBLIC, SECRET = 0o644, 0o600
 

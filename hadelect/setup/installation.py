@@ -7,17 +7,18 @@ from hadelect.config import own_entry
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, TlsSpec
 from hadelect.config.mounts import file_system_of
-from hadelect.config.state_faults import files_of_others
 from hadelect.runtime.net.knock import Found
-from hadelect.setup import SetupError, steps
+from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
+from hadelect.schedulers.state_faults import files_of_others
+from hadelect.schedulers.table import recipe_in
+from hadelect.setup import steps
 from hadelect.setup.certificates import Authority, Identity
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
 from hadelect.setup.parcel import Parcel, Purpose
-from hadelect.setup.pool import Pool, Step, settings_in
+from hadelect.setup.pool import settings_in
 from hadelect.setup.running import Running, look_around
-from hadelect.setup.schedulers import Scheduler, scheduler_in
 
 
 @dataclass(slots=True)
@@ -149,7 +150,7 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
         next_steps = steps.of_witness(me, parcel.purpose)
     else:
         _require_own_disk(pool)
-        scheduler = scheduler_in(settings)
+        scheduler = recipe_in(settings)
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
         next_steps = steps.of_member(me, parcel.purpose, pool, scheduler)
@@ -170,10 +171,10 @@ def _require_own_disk(pool: Pool) -> None:
             )
 
 
-def _require_own_directory(pool: Pool, scheduler: Scheduler) -> None:
+def _require_own_directory(pool: Pool, scheduler: Recipe) -> None:
     """Refuse to replicate a directory that other programs use, too. Raises SetupError."""
     roots = pool.state if pool.replicates else ()
-    if text := next(files_of_others(roots, scheduler.slurmd_spool), ""):
+    if text := next(files_of_others(roots, scheduler.neighbours), ""):
         raise SetupError(
             f"{text}; move the scheduler's state to a directory of its own, name that directory in"
             f" {scheduler.state_option}, and run `hadelect init` again on the first machine"

@@ -5,12 +5,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config.model import TlsSpec
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError, deploy
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of
 from hadelect.setup.parcel import Parcel
 
-PACKAGED = Path("/usr/share/hadelect")
 UNITS_COMMAND = "/usr/local/bin/hadelect"  # As deploy/systemd has it.
 
 
@@ -71,15 +70,6 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
     if tls.cert.resolve() == tls.key.resolve():
         return [File(tls.key, identity.cert + identity.key, SECRET), trusted]
     return [File(tls.cert, identity.cert), File(tls.key, identity.key, SECRET), trusted]
-
-
-def deploy() -> Path:
-    """The examples and scripts: in a clone, in an environment, or the package's."""
-    places = (Path(__file__).parents[2] / "deploy", Path(sys.prefix, "share/hadelect"), PACKAGED)
-    for place in places:
-        if (place / "slurm/slurmctld-answers").exists():
-            return place
-    raise SetupError(f"the examples are not in {PACKAGED}; install hadelect again")
 
 
 def unit_files(units: Path) -> list[File]:

@@ -6,7 +6,7 @@ from enum import Enum
 from pathlib import Path
 
 from hadelect.config.parser import read_file
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import Identity
 
 FORMAT = 1

@@ -1,52 +1,18 @@
-"""A pool as `hadelect init` sees it, and how it is read from the text of a hadelect.conf."""
+"""Reads the text of a hadelect.conf that is not installed yet, and the names of members."""
 
 import contextlib
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
 
 from hadelect.config import values
 from hadelect.config.errors import Refused
-from hadelect.config.load import controllee_of
-from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
+from hadelect.config.model import Address
 from hadelect.config.own_entry import this_host
 from hadelect.config.parser import Language, Macros
 from hadelect.config.schema import builtins
-from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
-from hadelect.setup import SetupError
+from hadelect.schedulers.recipe import SetupError
 
 HAD_PORT, REPLICATION_PORT = 51450, 41450
-
-
-@dataclass(frozen=True, slots=True)
-class Step:
-    """What the administrator does next."""
-
-    text: str
-    commands: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class Pool:
-    members: tuple[Address, ...]
-    witnesses: tuple[Address, ...]
-    address: ServiceAddress | None
-    state: tuple[Path, ...]
-    replicates: bool
-    controllee: ControlleeSpec
-
-    @property
-    def voters(self) -> tuple[Address, ...]:
-        return self.members + self.witnesses
-
-    @classmethod
-    def of(cls, settings: Settings) -> Self:
-        replicates = settings.boolean("HAD_USE_REPLICATION")
-        state = settings.paths("STATE_FILE") if replicates or settings.is_set("STATE_FILE") else ()
-        lists = (settings.members("HAD_LIST"), settings.members("HAD_WITNESS_LIST"))
-        controllee = controllee_of(settings, leads=True)
-        return cls(*lists, service_address_of(settings), state, replicates, controllee)
 
 
 def settings_in(text: str, path: Path) -> Settings:

@@ -21,9 +21,10 @@ from hadelect.config.values import Settings
 from hadelect.runtime.net.knock import Found, InForce, ask_at, ask_with_tls, knock
 from hadelect.runtime.net.tls import KeyPair
 from hadelect.runtime.net.transport import Endpoint
+from hadelect.schedulers.recipe import Pool
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import content_of
-from hadelect.setup.pool import Pool, settings_with_config_d
+from hadelect.setup.pool import settings_with_config_d
 
 KNOCK_SECONDS = 1.5  # A machine that is off delays `init` by this time.
 ANSWER_SECONDS = 5.0

@@ -4,11 +4,10 @@ from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.runtime.foreign import find_foreign
+from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.layout import Layout
 from hadelect.setup.parcel import Purpose
-from hadelect.setup.pool import Pool, Step
 from hadelect.setup.running import Running
-from hadelect.setup.schedulers import Scheduler
 
 START = "systemctl enable --now"
 ASK = Step("Ask the pool:", ("hadelect status",))
@@ -88,7 +87,7 @@ def of_witness(me: Address, purpose: Purpose) -> list[Step]:
     return [START_WITNESS, *_joining(purpose, f"{me.name} --witness")]
 
 
-def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Scheduler) -> list[Step]:
+def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
     steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
     start = _start(pool)
     if purpose is not Purpose.FOUNDER:

@@ -19,7 +19,16 @@ from hadelect.supervisor import death_notice, netlink
 from hadelect.supervisor.external import was_found, why_not_gone
 from hadelect.supervisor.fence import KillLoop
 from hadelect.supervisor.linux import GONE, boottime_ms
-from hadelect.supervisor.packets import Body, JunkError, Packet, entries, number, prose, truth
+from hadelect.supervisor.packets import (
+    Body,
+    JunkError,
+    Packet,
+    entries,
+    number,
+    prose,
+    texts,
+    truth,
+)
 from hadelect.supervisor.previous_run import clean_up, find_leftover, lock_state_dir
 from hadelect.supervisor.process_tree import NoFenceError, ShortageError, spawn_tree
 from hadelect.supervisor.spec import ConfigurationError, Spec
@@ -98,7 +107,8 @@ class ControlleeManager:
             case "peers":
                 self._notices.set_peers(entries(body, "peers"))
             case "start":
-                self._start(number(body, "term"), number(body, "deadline"))
+                prelude = texts(body, "prelude") if "prelude" in body else []
+                self._start(number(body, "term"), number(body, "deadline"), prelude)
             case "extend":
                 self._extend(number(body, "term"), number(body, "deadline"))
             case "stop":
@@ -208,7 +218,7 @@ class ControlleeManager:
 
     # --- Commands about a term ---
 
-    def _start(self, term: int, deadline: int) -> None:
+    def _start(self, term: int, deadline: int, prelude: list[str]) -> None:
         if self._tree is None:
             self._get_ready()  # The next init was delayed by _PAUSE_MS.
         tree = self._tree
@@ -217,7 +227,7 @@ class ControlleeManager:
             self._refuse("start", term, because)
             return
         self._terms.bind(term)
-        if not tree.start(term, deadline):
+        if not tree.start(term, deadline, prelude):
             self._kill(tree)
         self._watch_deadline(tree)
 

@@ -8,6 +8,8 @@
    leaves others, it has become a daemon. Any other end of the first process ends the tree.
 4. A daemon may leave a successor and exit 0. If it crashes, its helpers end with it. Of several
    daemons side by side none is the main one: the tree runs until the last has ended.
+5. A start may name a prelude: a command that runs in the tree before the scheduler, under the same
+   deadline. Whatever becomes of the prelude, the scheduler starts when the prelude is gone.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
     from hadelect.supervisor.spec import Spec
 
 _WAIT_FOR_KILL_S = 1.0  # The supervisor kills us much sooner.
+_PRELUDE_LIMIT_MS = 10_000
 _EXEC_LIMIT_MS = 10_000  # An exec that takes longer hangs, as on a dead file server.
 
 
@@ -60,6 +63,8 @@ class Init:
         self._cgroup = ""
         self._term = 0
         self._main_pid = 0  # The first process, or the daemon that it left; 0 = none.
+        self._prelude: list[str] = []
+        self._prelude_pid = 0
         self._started_at = 0
         self._daemonised = False
         self._main_is_root = True  # All other processes of the tree descend from the main one.
@@ -133,6 +138,7 @@ class Init:
         if self._term:
             return  # One run only.
         self._term, deadline = packets.number(body, "term"), packets.number(body, "deadline")
+        self._prelude = packets.texts(body, "prelude") if "prelude" in body else []
         self._started_at = boottime_ms()
         if deadline <= self._started_at:
             self._end("its deadline had passed before it was started")
@@ -142,7 +148,24 @@ class Init:
 
     def _wait_for_state(self) -> None:
         lock = (self._spec.state_lock, self._lock)
-        state_lock.LockWaiter(self._loop, lock, self._launch, self._end).check()
+        state_lock.LockWaiter(self._loop, lock, self._run_prelude, self._end).check()
+
+    def _run_prelude(self) -> None:
+        outputs = [(os.POSIX_SPAWN_DUP2, fd, to) for to, fd in enumerate(self._pipes, 1)]
+        argv = self._prelude
+        try:
+            if argv:
+                self._prelude_pid = os.posix_spawn(argv[0], argv, {}, file_actions=outputs)
+        except OSError as error:
+            os.write(self._pipes[1], f"cannot run {argv[0]}: {error.strerror}\n".encode())
+        if self._prelude_pid:
+            self._loop.after(_PRELUDE_LIMIT_MS, self._end_prelude)
+        else:
+            self._launch()
+
+    def _end_prelude(self) -> None:
+        if self._prelude_pid:
+            _signal(self._prelude_pid, signal.SIGKILL)
 
     def _launch(self) -> None:
         """Start the scheduler: no other version of its state is being installed."""
@@ -211,7 +234,10 @@ class Init:
                     self._end("its last process ended")
             if pid == 0:
                 return
-            if pid == self._main_pid:
+            if pid == self._prelude_pid:
+                self._prelude_pid = 0
+                self._launch()
+            elif pid == self._main_pid:
                 self._on_main_ended(status)
 
     def _on_main_ended(self, status: int) -> None:

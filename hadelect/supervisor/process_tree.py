@@ -81,12 +81,12 @@ class Tree:
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
-    def start(self, term: int, deadline: int) -> bool:
+    def start(self, term: int, deadline: int, prelude: list[str]) -> bool:
         """Tell the init to start. Returns False if it is gone."""
         self.term, self.deadline = term, deadline
         if isinstance(self.fence, ExternalFence):
             self.fence.term = term
-        return self.send(do="start", term=term, deadline=deadline)
+        return self.send(do="start", term=term, deadline=deadline, prelude=prelude)
 
     def on_started(self) -> None:
         if isinstance(self.fence, ExternalFence):

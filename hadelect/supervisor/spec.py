@@ -33,17 +33,6 @@ NOT_FOR_CONTROLLEES = (
     *("LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "HADELECT_SUPERVISOR_FD"),
     *("CONDOR_INHERIT", "CONDOR_PRIVATE_INHERIT"),
 )
-# HTCondor's daemons trust the other children of their condor_master without a handshake. A
-# negotiator that is no such child tries this with the collector beside it and is refused, for 98 s.
-FAMILY_SESSION = "_CONDOR_SEC_USE_FAMILY_SESSION"
-# A negotiator asks the collector beside it, not a random one that may be dead (37 s without a
-# match). And it sends no accounting ads, for which it would wait 25 s for a dead collector.
-# It wakes up often, so that the built-in probe can tell an idle one from a hung one.
-FOR_NEGOTIATORS = {
-    "_CONDOR_HAD_USE_PRIMARY": "True",
-    "_CONDOR_NEGOTIATOR_ADVERTISE_ACCOUNTING": "False",
-    "_CONDOR_TOUCH_LOG_INTERVAL": "5",
-}
 
 
 class ConfigurationError(Exception):
@@ -71,7 +60,7 @@ class Spec:
     __slots__ = (
         *("state_dir", "pool", "member", "controllee", "argv", "environment", "user"),
         *("stop_signal", "stop_timeout_ms", "start_grace_ms", "fence", "may_be_unfenced"),
-        *("external", "state_lock", "address"),
+        *("external", "state_lock", "address", "defaults"),
     )
 
     def __init__(self, body: Body) -> None:
@@ -95,14 +84,6 @@ class Spec:
         """False on a witness."""
         return bool(self.argv or self.external)
 
-    @property
-    def is_condor_daemon(self) -> bool:
-        """Also if a script starts the negotiator. A condor_master has a family of its own."""
-        program = os.path.basename(self.argv[0]) if self.argv else ""
-        if program == "condor_master":
-            return False
-        return self.controllee.upper() == "NEGOTIATOR" or program.startswith("condor_")
-
     def adjust(self, body: Body) -> None:
         """What a reload may change: how the scheduler is stopped, and what the next start runs.
         Raises JunkError first of all.
@@ -121,8 +102,10 @@ class Spec:
     def _set_program(self, body: Body) -> None:
         """Raises JunkError first of all."""
         argv, environment, user = texts(body, "argv"), environment_pairs(body), optional_user(body)
+        defaults = environment_pairs(body, "defaults") if "defaults" in body else {}
         self.argv = argv  # Empty on a witness, and if another manager runs the scheduler.
         self.environment = environment
+        self.defaults = defaults  # Each is set unless the environment has that name in any case.
         self.user = user
 
     def check_user(self) -> None:
@@ -138,11 +121,8 @@ class Spec:
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
         kept.update(self.environment)
-        defaults = {FAMILY_SESSION: "False"} if self.is_condor_daemon else {}
-        if self.argv and os.path.basename(self.argv[0]) == "condor_negotiator":
-            defaults |= FOR_NEGOTIATORS
         named = set(map(str.upper, kept))
-        kept.update({name: value for name, value in defaults.items() if name not in named})
+        kept.update({name: value for name, value in self.defaults.items() if name not in named})
         kept.update(
             HADELECT_TERM=str(term),
             HADELECT_MEMBER=self.member,
@@ -160,14 +140,14 @@ def service_address(body: Body) -> bytes:
         raise JunkError("address: hexadecimal digits are needed") from None
 
 
-def environment_pairs(body: Body) -> dict[str, str]:
+def environment_pairs(body: Body, key: str = "environment") -> dict[str, str]:
     named: dict[str, str] = {}
-    for pair in entries(body, "environment"):
+    for pair in entries(body, key):
         if not isinstance(pair, list) or len(pair) != 2 or not all(map(is_text, pair)):
-            raise JunkError("environment: a list of pairs of texts is needed")
+            raise JunkError(f"{key}: a list of pairs of texts is needed")
         name, value = pair
         if not name or "=" in name:
-            raise JunkError(f"environment: {name!r} is no name of a variable")
+            raise JunkError(f"{key}: {name!r} is no name of a variable")
         named[name] = value
     return named
 

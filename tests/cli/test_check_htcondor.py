@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.cli.check_pool import (
-    Findings,
+from hadelect.schedulers.htcondor.machines import (
     Machine,
     admits,
     host_of,
     judge_machines,
     parse_machines,
 )
+from hadelect.schedulers.interface import Findings
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 

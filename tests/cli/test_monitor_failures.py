@@ -395,3 +395,8 @@ def test_the_change_after_a_lost_holder_was_ordered() -> None:
     events = [at(when, "cm1", Mark.LEADS, cause="silence") for when in (100, 200, 300, 400)]
     (found,) = find([*events, at(199, "cm2", Mark.GIVEN_UP)], present(500, "cm1"), LIMITS)
     assert "changed 3 times" in found.text
+
+
+def test_what_several_members_see_is_one_failure_that_lasts() -> None:
+    seen = replace(present(300, "cm1"), faults=("cm1 gets no answer", "cm2 gets no answer"))
+    assert whats(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]

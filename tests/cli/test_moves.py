@@ -77,3 +77,21 @@ def test_an_event_of_another_machine_is_not_trusted(event) -> None:
     found = milestone_of({**entry, "event": event}, Source("cm1", 2e9))
     assert (found is not None) == (event["kind"] == "leader_silent")
     assert found is None or found.other in {"", "?"}
+
+
+def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
+    """The old leader resigns 3 s after its scheduler has ended."""
+    ordered = [
+        Milestone(10, "cm1", Mark.LEADS, 64),
+        Milestone(10, "cm1", Mark.RUNS, 64),
+        Milestone(103, "cm1", Mark.LEFT, 64, ended_before=3),
+        Milestone(103.1, "cm2", Mark.LEADS, 65),
+        Milestone(103.2, "cm2", Mark.RUNS, 65),
+        Milestone(104.5, "cm2", Mark.SERVES, 65),
+    ]
+    *_, move = moves_in(ordered, Answers(200, frozenset({"cm1", "cm2"}), {}))
+    assert "3.2 s without a scheduler, users served after 4.5 s" in move_line(move)
+
+
+def test_a_leader_writes_how_long_ago_its_scheduler_ended() -> None:
+    assert max(one.ended_before for one in milestones(lived("state_flush_fails").entries)) > 1

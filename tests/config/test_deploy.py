@@ -8,17 +8,18 @@ from pathlib import Path
 import pytest
 
 from hadelect.config import parser
-from hadelect.config.commands import NEGOTIATOR_PROBE
 from hadelect.config.load import load
 from hadelect.config.schema import builtins
 from hadelect.config.values import Settings
+from hadelect.schedulers.htcondor.defaults import NEGOTIATOR_PROBE
+from hadelect.schedulers.table import with_built_in_probe
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 
 
 def test_slurm(tmp_path: Path) -> None:
-    """deploy/slurm/hadelect.conf, on a head node where everything is installed."""
+    """The example with scripts, on a head node where everything is installed."""
     installed = [
         "HAD_MEMBER=cm1:51450",
         f"LIBEXEC={DEPLOY}/slurm",
@@ -27,7 +28,7 @@ def test_slurm(tmp_path: Path) -> None:
         f"STATE_FILE={tmp_path}/slurmctld",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
-    config = load(DEPLOY / "slurm" / "hadelect.conf", installed, {})
+    config = load(DEPLOY / "slurm" / "hadelect-with-scripts.conf", installed, {})
     assert not config.warnings
     probe = dict(config.errands)["CHECK"]
     slurm = (DEPLOY / "slurm" / "slurm.conf").read_text()
@@ -120,7 +121,7 @@ def test_htcondor(tmp_path: Path) -> None:
     config = load(DEPLOY / "htcondor" / "hadelect.conf", installed, {})
     assert not config.warnings
     assert config.controllee.argv == (f"{tmp_path}/condor_negotiator", "-f")
-    assert dict(config.errands)["CHECK"] == NEGOTIATOR_PROBE
+    assert dict(with_built_in_probe(config).errands)["CHECK"] == NEGOTIATOR_PROBE
 
     def condors(file: str, name: str) -> list[str]:
         read = parser.read(DEPLOY / "htcondor" / file, (), {}, builtins("cm1"))

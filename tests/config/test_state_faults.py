@@ -10,9 +10,14 @@ from click.testing import CliRunner
 from hadelect.cli.check import check
 from hadelect.config.load import load_replication
 from hadelect.config.model import ControlleeSpec
-from hadelect.config.scheduler_state import state_place
-from hadelect.config.state_faults import other_place, path_faults, scheduler_faults
+from hadelect.config.state_faults import path_faults
+from hadelect.schedulers.state_faults import other_place, scheduler_faults
+from hadelect.schedulers.table import program_of
 from tests.mounting import bound
+
+
+def state_place(spec):
+    return program_of(spec).state_place()
 
 
 def test_check_config_fails_and_the_daemons_start(good: Path, tmp_path: Path) -> None:

@@ -12,7 +12,9 @@ from hadelect.core.record import decode, encode
 from hadelect.core.text import without_operator
 from tests.core.member import Member, of, rules_of
 
-SOURCES = [ast.parse(path.read_text()) for path in Path(hadelect.core.__file__).parent.glob("*.py")]
+PACKAGE = Path(hadelect.core.__file__).parent.parent
+WRITERS = [*PACKAGE.glob("core/*.py"), *PACKAGE.glob("runtime/service/*.py")]
+SOURCES = [ast.parse(path.read_text()) for path in WRITERS]
 
 
 def test_a_sentence_and_its_fields() -> None:

@@ -48,7 +48,7 @@ MailProg=/bin/true
 NodeName={NODE} CPUs=1 State=UNKNOWN
 PartitionName=main Nodes={NODE} Default=YES
 """
-# What differs from deploy/slurm/hadelect.conf.
+# What differs from deploy/slurm/hadelect-with-scripts.conf.
 LAB = f"""\
 HAD_SERVICE_ADDRESS = {SERVICE}/24
 LIBEXEC = {DEPLOY}
@@ -134,7 +134,7 @@ class Head(Machine):
     def __init__(self, net: Lan, number: int, home: Path, name: str) -> None:
         super().__init__(net, number, home, name)
         self.name = f"{name}:{self.port}"  # Its entry of HAD_LIST.
-        shutil.copy(DEPLOY / "hadelect.conf", self.config)
+        shutil.copy(DEPLOY / "hadelect-with-scripts.conf", self.config)
         tls = certify(home.parent, f"DNS:{name}")
         (home / "config.d" / "lab.conf").write_text(LAB.format(tls=tls))
 

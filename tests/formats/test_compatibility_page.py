@@ -15,6 +15,7 @@ from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
 from hadelect.runtime.admin import proofs, unfinished_restore
 from hadelect.runtime.net import wire
+from hadelect.runtime.service import ledger
 from hadelect.runtime.telemetry import history
 from hadelect.setup import parcel
 from hadelect.supervisor import death_notice, previous_run, state_lock
@@ -38,6 +39,7 @@ FORMATS = [
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
     ("`history`", history.FORMAT, "history"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
+    ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),
     ("`drill.json`", proofs.FORMAT, "drill.json"),
     ("`/etc/hadelect/carry/*.json`", parcel.FORMAT, "carry"),
     ("`flight/`", record.FORMAT, "flight"),

@@ -135,6 +135,15 @@ SUPERVISOR_ITSELF = (
 
 INIT = (
     Mutant(
+        "does not wait for the prelude",
+        "supervisor/init.py",
+        "        if self._prelude_pid:\n            self._loop.after(",
+        "        self._prelude_pid = 0\n"
+        "        if self._prelude_pid:\n            self._loop.after(",
+        "the scheduler reads its state while that is being repaired",
+        test("supervisor/test_prelude.py::test_a_prelude_ends_with_the_leadership"),
+    ),
+    Mutant(
         "the init keeps its deadline too late",
         "supervisor/init.py",
         "        self._deadline = self._loop.at(at_ms, self._on_deadline)\n",

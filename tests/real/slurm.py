@@ -1,14 +1,11 @@
 """A Slurm cluster as its own manual sets it up: two controllers on a shared directory."""
 
-import contextlib
 import itertools
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, field
 
 from tests.e2e.lab import until
 from tests.real.machines import Site, on_all
-from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+from tests.real.watch import Schedulers
 
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"
@@ -40,27 +37,12 @@ Include pool.conf
 """
 
 
-@dataclass
-class Stream:
-    """What a user saw who submitted one job after the other."""
-
-    accepted: dict[str, float] = field(default_factory=dict)  # When, by the job's name.
-    errors: list[str] = field(default_factory=list)
-
-    def grown(self, jobs: int = 10) -> None:
-        wanted = len(self.accepted) + jobs
-        until(lambda: len(self.accepted) >= wanted, 180, lambda: f"sbatch: {self.errors[-3:]}")
-
-    @property
-    def longest_wait(self) -> float:
-        return max(b - a for a, b in itertools.pairwise(self.accepted.values()))
-
-
 class Cluster:
     def __init__(self, site: Site) -> None:
         *self.heads, self.login = self.machines = site.machines
         self.controllers = Schedulers(self.heads, "slurmctld")
-        self._numbers = itertools.count()
+        self.numbers = itertools.count()  # For the names of jobs.
+        self.given_ids: list[int] = []  # Every id that sbatch has given to a judge.
         self._released: set[str] = set()
 
     def start(self) -> None:
@@ -78,11 +60,8 @@ class Cluster:
 
     def submit(self, count: int) -> None:
         for _ in range(count):
-            self.login.sh(self._sbatch()[1])
-
-    def _sbatch(self) -> tuple[str, str]:
-        name = f"job{next(self._numbers)}"
-        return name, f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'"
+            name = f"job{next(self.numbers)}"
+            self.login.sh(f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'")
 
     def queue(self) -> dict[str, int]:
         """The ids of the held jobs, by name.
@@ -111,27 +90,3 @@ class Cluster:
         self.login.sh(f"scontrol release {self.queue()[name]}")
         self._released.add(name)
         self.login.wait_for(f"test -e /shared/ran-{name}")
-
-    @contextlib.contextmanager
-    def watched(self) -> Iterator[None]:
-        with repeated(self.controllers.look, LOOK_SECONDS):
-            yield
-        self.controllers.never_two()
-
-    @contextlib.contextmanager
-    def stream(self) -> Iterator[Stream]:
-        """It runs for a while before and after the block."""
-        stream = Stream()
-
-        def submit() -> None:
-            name, command = self._sbatch()
-            done = self.login.tried(command)
-            if done.returncode:
-                stream.errors.append(done.stdout.strip())
-            else:
-                stream.accepted[name] = time.monotonic()
-
-        with self.watched(), repeated(submit, 0.2):
-            stream.grown(40)
-            yield stream
-            stream.grown()

@@ -2,17 +2,17 @@
 
 import contextlib
 import re
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.real import manual
+from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all, power_cut
 from tests.real.manual import DEPLOY, all_ok, among
 from tests.real.packages import CHECKOUT
-from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster, Stream
+from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
@@ -69,32 +69,20 @@ def test_a_state_file_that_is_not_slurms_is_refused(cluster: Cluster) -> None:
 @contextlib.contextmanager
 def story(
     cluster: Cluster, name: str, *, may_lose_seconds: float
-) -> Iterator[tuple[Machine, Stream]]:
-    """Jobs are submitted all the while. Gives the leader, and these jobs."""
-    before = cluster.queue()
-    with cluster.stream() as stream:
-        at = time.monotonic()
-        yield cluster.controllers.leader(), stream
-    after = cluster.queue()
-    for head in cluster.heads:  # Before the verdict: the next story needs them.
-        if not head.init:
+) -> Iterator[tuple[Machine, Judge]]:
+    """Gives the leader, and the judge that submits jobs all the while."""
+    with judged(cluster, name, may_lose_seconds=may_lose_seconds) as judge:
+        yield cluster.controllers.leader(), judge
+        judge.is_served_again()
+        for head in [head for head in cluster.heads if not head.init]:
             head.boot()
-    lost = [at - when for job, when in stream.accepted.items() if job not in after]
-    print(
-        f"{name}: longest wait {stream.longest_wait:.1f} s; {len(lost)} jobs lost, from the last"
-        f" {max(lost, default=0):.1f} s; sbatch failed: {stream.errors}"
-    )
-    assert before.items() <= after.items()
-    assert not lost or (may_lose_seconds and max(lost) <= may_lose_seconds)
-    cluster.runs([job for job, when in stream.accepted.items() if job in after and when < at][-1])
-    all_ok(cluster.heads[0])
 
 
 def test_the_drill(cluster: Cluster) -> None:
-    with story(cluster, "drill", may_lose_seconds=0) as (leader, stream):
+    with story(cluster, "drill", may_lose_seconds=0) as (leader, judge):
         print(cluster.login.sh("hadelect drill --yes"))
         assert cluster.controllers.leader() is leader
-    assert not stream.errors
+    assert not judge.errors
 
 
 @pytest.mark.parametrize(
@@ -131,23 +119,23 @@ def test_certificates_are_renewed_without_a_move(cluster: Cluster) -> None:
 
 def test_a_handover_loses_nothing(cluster: Cluster) -> None:
     """And no sbatch fails."""
-    with story(cluster, "five handovers", may_lose_seconds=0) as (_, stream):
+    with story(cluster, "five handovers", may_lose_seconds=0) as (_, judge):
         for _ in range(5):
             leader = cluster.controllers.leader()
             leader.sh(typed("hadelect handover --reason trial"))
-            stream.grown()
+            judge.serves()
             assert cluster.controllers.leader() is not leader
-    assert not stream.errors
+    assert not judge.errors
 
 
 @pytest.mark.parametrize("command", ["hadelect restart", "systemctl restart hadelect-had"])
 def test_no_other_planned_stop_fails_an_sbatch(cluster: Cluster, command: str) -> None:
-    with story(cluster, f"three times {command}", may_lose_seconds=0) as (_, stream):
+    with story(cluster, f"three times {command}", may_lose_seconds=0) as (_, judge):
         for _ in range(3):
             cluster.controllers.leader().sh(command)
-            stream.grown()
+            judge.serves()
             all_ok(cluster.heads[0])
-    assert not stream.errors
+    assert not judge.errors
 
 
 def test_slurmctld_crashes(cluster: Cluster) -> None:
@@ -283,10 +271,10 @@ def test_keeping_a_shared_state_save_location(cluster: Cluster) -> None:
     login.sh("systemctl restart slurmd")
     on_all(heads, "systemctl enable --now hadelect-had")
     cluster.answers()
-    with cluster.watched():
-        all_ok(login)
+    all_ok(login)
+    with judged(cluster, "drill with a shared state"):
         print(login.sh("hadelect drill --yes"))
-    assert cluster.queue() == before
+    assert before.items() <= cluster.queue().items()
 
 
 def test_what_else_the_package_has(cluster: Cluster) -> None:

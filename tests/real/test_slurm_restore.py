@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real import manual
+from tests.real.judge import Judge
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok, among
 from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
@@ -43,8 +43,11 @@ def cluster(
 
 
 @pytest.fixture
-def queue(cluster: Cluster) -> Iterator[dict[str, int]]:
-    """The held jobs before the accident. After the story all of them wait again, and one runs."""
+def judge(cluster: Cluster) -> Iterator[Judge]:
+    """After the story all jobs from before the accident wait again, and one runs.
+
+    The judge submits only when the story says so, because a new job changes the damaged state.
+    """
     all_ok(cluster.login)
     cluster.login.sh("hadelect restart")  # slurmctld saves all jobs when it ends.
     cluster.answers()
@@ -52,19 +55,17 @@ def queue(cluster: Cluster) -> Iterator[dict[str, int]]:
     last = f"{STATE}/hash.*/job.{max(before.values())}/script"
     for head in cluster.heads:
         head.wait_for(f"test -s {last}")
-    with cluster.watched():
-        yield before
-    cluster.answers()
+    judge = Judge(cluster)
+    with judge.watching(submits=False):
+        yield judge
+        cluster.answers()
+        judge.recovers(may_lose=True)
+    assert judge.submit(), judge.errors
+    judge.verdict()
     after = cluster.queue()
     print(f"pending jobs: {len(before)} before the accident, {len(after)} after the repair")
     assert before.items() <= after.items()
     cluster.runs(next(iter(before)))
-
-    def is_ok() -> bool:
-        on_all(cluster.heads, FORGET)
-        return not cluster.login.tried("hadelect status").returncode
-
-    until(is_ok, 120, lambda: cluster.login.tried("hadelect status").stdout)
 
 
 def advice(machine: Machine, about: str) -> str:
@@ -76,19 +77,14 @@ def advice(machine: Machine, about: str) -> str:
     return command
 
 
-def writes_on(cluster: Cluster) -> None:
-    """Make slurmctld save its jobs into the damaged directory."""
-    cluster.login.tried("sbatch --hold -o /dev/null -J late --wrap true")
-
-
-@pytest.mark.usefixtures("queue")
+@pytest.mark.usefixtures("judge")
 @pytest.mark.parametrize("accident", [DELETE, f"rm -rf {STATE}"], ids=["content", "directory"])
 def test_a_deleted_state_comes_back_from_the_witness(cluster: Cluster, accident: str) -> None:
     cluster.controllers.leader().sh(accident)
     print(cluster.login.sh(f"{advice(cluster.login, '')} --yes"))
 
 
-@pytest.mark.usefixtures("queue")
+@pytest.mark.usefixtures("judge")
 @pytest.mark.parametrize("command", ["hadelect restart", "systemctl restart hadelect-had"])
 def test_what_slurmctld_saves_at_its_end_is_not_the_state(cluster: Cluster, command: str) -> None:
     """Nobody restores: the next slurmctld starts on the last version."""
@@ -98,7 +94,7 @@ def test_what_slurmctld_saves_at_its_end_is_not_the_state(cluster: Cluster, comm
     leader.sh(command)
 
 
-@pytest.mark.usefixtures("queue")
+@pytest.mark.usefixtures("judge")
 def test_emptied_scripts_come_back_while_the_witness_is_down(cluster: Cluster) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     cluster.login.sh("systemctl stop hadelect-had")
@@ -107,32 +103,31 @@ def test_emptied_scripts_come_back_while_the_witness_is_down(cluster: Cluster) -
     cluster.login.sh("systemctl start hadelect-had")
 
 
-@pytest.mark.usefixtures("queue")
-def test_the_leader_fetches_a_copy_that_only_the_standby_has(cluster: Cluster) -> None:
+def test_the_leader_fetches_a_copy_that_only_the_standby_has(
+    cluster: Cluster, judge: Judge
+) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     leader.sh(DELETE)
-    writes_on(cluster)
+    judge.submit()  # slurmctld saves its jobs into the damaged directory.
     restore = advice(cluster.login, f"{standby}.*saved copy")
     leader.sh(FORGET)
     assert "fetched-" in cluster.login.sh(f"{restore} --yes --from {standby}")
 
 
-@pytest.mark.usefixtures("queue")
-def test_a_script_that_pauses_and_shuts_down_by_itself(cluster: Cluster) -> None:
+def test_a_script_that_pauses_and_shuts_down_by_itself(cluster: Cluster, judge: Judge) -> None:
     """`scontrol shutdown` returns before slurmctld has ended."""
     leader = cluster.controllers.leader()
     leader.sh(DELETE)
-    writes_on(cluster)
+    judge.submit()  # slurmctld saves its jobs into the damaged directory.
     restore = advice(leader, "saved copy")
     leader.sh(f"hadelect pause --reason x; scontrol shutdown slurmctld; {restore}; hadelect resume")
 
 
-@pytest.mark.usefixtures("queue")
-def test_a_restore_that_is_interrupted_starts_no_slurmctld(cluster: Cluster) -> None:
+def test_a_restore_that_is_interrupted_starts_no_slurmctld(cluster: Cluster, judge: Judge) -> None:
     """The replication daemon is stopped while slurmctld ends, and then HAD is restarted."""
     leader, login = cluster.controllers.leader(), cluster.login
     leader.sh(DELETE)
-    writes_on(cluster)
+    judge.submit()  # slurmctld saves its jobs into the damaged directory.
     restore = advice(login, "saved copy")
     hook = "HAD_PRE_STOP = /usr/bin/systemctl stop hadelect-replication\n"
     leader.write("/etc/hadelect/config.d/interrupt.conf", hook)

@@ -12,9 +12,10 @@ import pytest
 
 from tests.e2e.releases import WITHOUT_STAND_IN
 from tests.real import manual, packages
+from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, STATE, Cluster, Stream
+from tests.real.slurm import NAMES, STATE, Cluster
 
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 HAD, REPLICATION = "hadelect-had", "hadelect-replication"
@@ -45,32 +46,23 @@ def cluster(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cl
 
 
 @contextlib.contextmanager
-def no_job_is_lost(cluster: Cluster, name: str) -> Iterator[tuple[Machine, Stream]]:
-    """Gives the leader, and the jobs that are submitted meanwhile."""
-    before = cluster.queue()
-    with cluster.stream() as stream:
-        yield cluster.controllers.leader(), stream
-    after = cluster.queue()
-    lost = [job for job in stream.accepted if job not in after]
-    print(
-        f"{name}: {len(lost)} of {len(stream.accepted)} acknowledged jobs lost; longest wait"
-        f" {stream.longest_wait:.1f} s; {len(stream.errors)} calls of sbatch failed"
-    )
-    assert not lost
-    assert before.items() <= after.items()
+def no_job_is_lost(cluster: Cluster, name: str) -> Iterator[tuple[Machine, Judge]]:
+    """Gives the leader, and the judge that submits jobs meanwhile."""
+    with judged(cluster, name) as judge:
+        yield cluster.controllers.leader(), judge
     for head in cluster.heads:
         all_ok(head)
         head.sh(f"systemctl is-active {REPLICATION}")
 
 
 def test_the_upgrade(cluster: Cluster, package: Path) -> None:
-    with no_job_is_lost(cluster, "upgrade") as (leader, stream):
+    with no_job_is_lost(cluster, "upgrade") as (leader, judge):
         manual.install(cluster.machines, package)
         for machine in (cluster.login, *cluster.controllers.standbys(), leader):
             assert cluster.controllers.leader() is leader
             machine.sh(manual.typed("upgrade.md", UPGRADE))
             all_ok(machine)
-            stream.grown()
+            judge.serves()
     assert cluster.controllers.leader() is not leader
 
 
@@ -88,23 +80,23 @@ def test_both_units_are_restarted_on_all_heads_at_once(cluster: Cluster, units: 
 
 
 def test_replication_is_stopped_long_before_had(cluster: Cluster) -> None:
-    with no_job_is_lost(cluster, "replication long before HAD") as (leader, stream):
+    with no_job_is_lost(cluster, "replication long before HAD") as (leader, judge):
         leader.sh(f"systemctl stop {REPLICATION}")
-        stream.grown(30)
+        judge.serves(30)
         leader.sh(f"systemctl stop {HAD}; ! pgrep -f 'hadelect[.]replication'")
-        stream.grown()
+        judge.serves()
         leader.sh(f"systemctl start {REPLICATION} {HAD}")
 
 
 @pytest.mark.parametrize("blow", ["stop", "restart", "kill --signal KILL"])
 def test_replication_ends_during_a_handover(cluster: Cluster, blow: str) -> None:
     """After a kill, systemd starts the real daemon again while the stand-in runs."""
-    with no_job_is_lost(cluster, f"{blow} in a handover") as (leader, stream):
+    with no_job_is_lost(cluster, f"{blow} in a handover") as (leader, judge):
         leader.sh(
             f"hadelect handover --reason trial & {SCHEDULER_ENDS}\n"
             f"systemctl {blow} {REPLICATION}; wait $!"
         )
-        stream.grown()
+        judge.serves()
         if blow == "stop":
             leader.sh(f"systemctl start {REPLICATION}")
 
@@ -117,9 +109,9 @@ def test_a_restart_of_replication_alone_moves_nothing(cluster: Cluster) -> None:
 
 
 def test_the_leader_is_rebooted_without_its_replication_daemon(cluster: Cluster) -> None:
-    with no_job_is_lost(cluster, "reboot") as (leader, stream):
+    with no_job_is_lost(cluster, "reboot") as (leader, judge):
         leader.sh(f"systemctl stop {REPLICATION}")
-        stream.grown()
+        judge.serves()
         leader.reboot()
 
 

@@ -12,7 +12,7 @@ LOOK_SECONDS = 0.02
 
 
 @contextlib.contextmanager
-def repeated(work: Callable[[], None], seconds: float) -> Iterator[None]:
+def repeated(work: Callable[[], object], seconds: float) -> Iterator[None]:
     """In the background. If it raises, pytest fails the story."""
     over = threading.Event()
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.runtime.foreign import CONDOR_HAD_RUNS, is_condor_daemon_at
+from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
 from tests.certificates import certify
 from tests.ports import free_ports
 from tests.runtime.members import Running, addresses, config_of, taken, until
@@ -70,11 +70,11 @@ async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: b
 
     async with condor_had(members[1].port):
         await running.start()
-        await until(lambda: told() == [f"{other.name} is not connected: {CONDOR_HAD_RUNS}"])
+        await until(lambda: told() == [f"{other.name} is not connected: {RUNS}"])
         await until(lambda: running.member.driver.state.leading)
-        beside = f"this member leads beside {other.name}: {CONDOR_HAD_RUNS}"
+        beside = f"this member leads beside {other.name}: {RUNS}"
         await until(lambda: f"warning: {beside}" in log.read_text())
-        assert f"warning: {other.name} is not connected: {CONDOR_HAD_RUNS}" in log.read_text()
+        assert f"warning: {other.name} is not connected: {RUNS}" in log.read_text()
         assert "HAD_TLS_CERT" not in log.read_text()
-    await until(lambda: CONDOR_HAD_RUNS not in "".join(told()))
+    await until(lambda: RUNS not in "".join(told()))
     await running.vanish()

@@ -9,8 +9,9 @@ import pytest
 
 from hadelect.config.load import load
 from hadelect.runtime.net.tls import read_and_try
+from hadelect.schedulers.recipe import Pool
 from hadelect.setup.parcel import read_parcel
-from hadelect.setup.pool import Pool, settings_in
+from hadelect.setup.pool import settings_in
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
 
 

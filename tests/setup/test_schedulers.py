@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.config.state_faults import crowded_state
-from hadelect.setup.layout import deploy
+from hadelect.config.model import CheckSpec
+from hadelect.schedulers.recipe import deploy
+from hadelect.schedulers.state_faults import crowded_state
 from hadelect.setup.pool import settings_in
 from tests.setup.conftest import WITNESS, Machine
 
@@ -81,10 +82,12 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path)
     assert "hadelect-replication" not in drop_in.read_text()
 
 
-def test_slurms_probe_waits_longer_than_its_commands(machine: Machine, home: Path):
-    (home / "slurm.conf").write_text("Include more.conf\nmessagetimeout=100\n")
+def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     machine.init("--scheduler", "slurm", *ADDRESS)
-    assert dict(load(machine.conf).errands)["CHECK"].timeout == 110
+    config = load(machine.conf)
+    assert (config.scheduler, config.errands) == ("slurm", ())
+    assert config.check == CheckSpec(interval=40, failures=3, timeout=40)
+    assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5, True)
 
 
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])

@@ -110,6 +110,7 @@ class StandIn:
             case "peers":
                 self.client.set_peers([tuple(peer) for peer in order["peers"]])
             case "start":
+                self.client.prelude = tuple(order.get("prelude", ()))
                 self.client.start(Start(term, deadline))
             case "extend":
                 self.client.extend(Extend(term, deadline))

@@ -11,8 +11,9 @@ import pytest
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.runtime.supervisor_client import configure_body
+from hadelect.schedulers.htcondor.defaults import FAMILY_SESSION, FOR_NEGOTIATORS
 from hadelect.supervisor.linux import boottime_ms
-from hadelect.supervisor.spec import FAMILY_SESSION, FOR_NEGOTIATORS, Spec
+from hadelect.supervisor.spec import Spec
 from tests.runtime.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 

@@ -14,7 +14,6 @@ from hadelect.config import state_faults
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.config.mounts import file_system_of
-from hadelect.config.scheduler_state import runs_a_program_to_know
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, SharesFiles, Warned
@@ -28,6 +27,8 @@ from hadelect.replication.network.shared_files import (
 )
 from hadelect.replication.network.wire import Account
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
+from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
+from hadelect.schedulers.table import program_of
 
 CHECK_SECONDS = 10.0  # Between two checks of paths and accounts.
 SCHEDULER_SECONDS = 9.0  # Between two looks at the scheduler's configuration.
@@ -134,7 +135,7 @@ class SetupWatch:
 
     async def run(self) -> None:
         """Never returns."""
-        is_costly = runs_a_program_to_know(self._deps.config().controllee)
+        is_costly = program_of(self._deps.config().controllee).asks_a_tool
         seconds = PROGRAM_SECONDS if is_costly else SCHEDULER_SECONDS
         await asyncio.gather(
             _repeat(self._check_paths, self._paths_due, CHECK_SECONDS),
@@ -162,8 +163,8 @@ class SetupWatch:
                 scheduler = self._deps.read_scheduler()
             except ConfigError:  # HAD would refuse these files, too.
                 scheduler = self._deps.config().controllee
-            faults = tuple(state_faults.scheduler_faults(scheduler, self._roots))
-            return faults, tuple(state_faults.crowded_state(scheduler, self._roots))
+            faults = tuple(scheduler_faults(scheduler, self._roots))
+            return faults, tuple(crowded_state(scheduler, self._roots))
 
         faults, crowded = await in_a_daemon_thread("setup", check)
         self._warn("scheduler", faults, hinders=True)

@@ -15,10 +15,11 @@ from hadelect.config.values import address
 from hadelect.core.effects import Answer
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.messages import Facts
 from hadelect.core.pool_config import force_refusal
 from hadelect.core.queries import reached, unfit_because
-from hadelect.core.replica_gate import lacks_daemon
-from hadelect.core.resign import handover_warning
+from hadelect.core.replica_gate import lacks_daemon, successor
+from hadelect.core.resign import EVEN_IF_NOT_READY, cannot_take_over, handover_warning
 from hadelect.core.state import PeerView, State
 from hadelect.core.text import (
     LONGEST_REASON,
@@ -51,15 +52,16 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
-from hadelect.pb.election_pb2 import OperateRequest
+from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
-from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire
+from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire, put_facts, take_facts
 from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
 from hadelect.runtime.telemetry.history import Busy, HistoryReader
 
 # --- Watchers get the status at once and after every change, and must never delay an Alive ---
@@ -170,6 +172,8 @@ def _shown_of(peer: PeerView) -> object:
         standing.fit,
         standing.unfit_because,
         standing.drained,
+        standing.unready_because,
+        standing.faults,
         standing.controllee,
         _copy(standing.replica),
     )
@@ -210,6 +214,7 @@ class CommandDeps:
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
+    service: ServiceWatch | None = None
 
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
@@ -343,6 +348,11 @@ class Commands:
                 return await self._hold(request.hold)
             case "drill":
                 return await self._deps.drill(request.drill)
+            case "examine" if service := self._deps.service:
+                lacks, unserved = await service.examine(
+                    request.sender, take_facts(request.examine.facts)
+                )
+                return CommandReply(ok=True, text=lacks, warning=unserved)
             case "restore_state":
                 return await self._restore_state(request.restore_state)
             case _:
@@ -385,6 +395,10 @@ class Commands:
             async with asyncio.timeout(wait):
                 if not request.force:
                     await self._daemons(to, wait)
+                if not request.even_if_not_ready and (
+                    harm := await self._harm_at(to, EVEN_IF_NOT_READY)
+                ):
+                    return CommandReply(text=harm, leader=self.me, successor_is_unable=True)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
                 if not answer.ok or request.dry_run:
                     return self._answered(answer)
@@ -394,8 +408,9 @@ class Commands:
         text = f"{state.leader} leads term {state.term}"
         if state.leader != self.me and request.to in {"", state.leader}:
             return self._reply(True, text)
-        successor = request.to or "the successor"
-        failed = f"the scheduler was stopped, but {successor} has not taken over"
+        failed = (
+            f"the scheduler was stopped, but {request.to or 'the successor'} has not taken over"
+        )
         return self._reply(False, f"{failed}: {text}; `hadelect status` says why", late=True)
 
     async def _daemons(self, to: Name | None, wait: float) -> None:
@@ -405,6 +420,21 @@ class Commands:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
                 await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
+
+    async def _harm_at(self, named: Name | None, override: str) -> str:
+        """Have the successor look now whether it could serve. Its report may be a minute old."""
+        state, service = self._driver.state, self._deps.service
+        to = named or successor(self._rules, state)
+        if service is None or state.leading is None or to is None:
+            return ""
+
+        async def examine(facts: Facts) -> tuple[str, str]:
+            request = OperateRequest(examine=ExamineRequest(facts=put_facts(facts)))
+            reply = await self._forward(to, request, CHECK_SECONDS + FORWARD_SLACK)
+            return (reply.text, reply.warning) if reply.ok else ("", "")
+
+        harm = await service.harm_at(to, examine)
+        return harm and cannot_take_over(to, harm, override)
 
     def _taken_over(self, state: State, before: int) -> bool:
         return state.term > before and leads_or_follows(state, state.now)
@@ -422,6 +452,8 @@ class Commands:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._daemons(None, patience)
+                    if harm := await self._harm_at(None, "drain --force"):
+                        return self._reply(False, harm)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except TimeoutError:
             return self._late(patience)

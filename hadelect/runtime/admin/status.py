@@ -294,6 +294,9 @@ def _warnings(
         elif reaches(rules, peer, now) and peer.version not in ("", facts.version):
             yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
     yield from _probe_warning(rules, state.check)
+    heard = [peer.standing for peer in state.peers if reaches(rules, peer, now)]
+    for report in filter(None, (state.service, *(says.service for says in heard if says))):
+        yield from report.warnings
     ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
     if ends > 1:  # It runs at the moment, and may end again.
         yield (
@@ -406,6 +409,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "members": [_member_dict(row) for row in reply.members],
         "faults": list(judge_pool(reply).faults),
         "warnings": list(reply.warnings),
+        "notes": list(reply.notes),
         "tagged": [_tagged_dict(one) for one in reply.tagged],
         "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
     }

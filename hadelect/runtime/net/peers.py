@@ -41,7 +41,6 @@ from hadelect.core.events import HandshakeFailed, Received
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
 from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
 from hadelect.pb.control_pb2 import TaggedWarning
-from hadelect.runtime import foreign
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.knock import Found, knock
 from hadelect.runtime.net.redial import backoff, failure_of, redial
@@ -57,6 +56,7 @@ from hadelect.runtime.net.transport import Endpoint, HandshakeLimit, StreamEnded
 from hadelect.runtime.net.wire import Opened, ProtocolError
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.schedulers.table import rival_at
 
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # How long a caller may take to send its Hello.
@@ -88,7 +88,7 @@ class Trouble(Enum):
     DOWN = auto()
     UNRESOLVABLE = auto()
     TLS = auto()
-    CONDOR_HAD = auto()
+    RIVAL = auto()  # The scheduler's own failover answers there, such as condor_had.
 
 
 class Unreachable(Exception):
@@ -130,7 +130,7 @@ class Link:
         # For log and status.
         self.trouble: Trouble | None = None  # The kind of problem that was logged last.
         self._refuser = (0.0, "")  # Until when the result of the last knock is used, and that.
-        self._because = ""  # Why the last stream ended, or the last attempt failed.
+        self.because = ""  # Why the last stream ended, or the last attempt failed.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
         )
@@ -254,10 +254,8 @@ class Link:
         except StreamEnded as ended:
             self._local.book.unanswered(self.name)
             is_open = not ended.refused and self.session is None
-            if is_open and await foreign.is_condor_daemon_at(
-                endpoint.ip, endpoint.port, QUICK_SECONDS
-            ):
-                raise Unreachable(foreign.CONDOR_HAD_RUNS, Trouble.CONDOR_HAD) from None
+            if is_open and (rival := await rival_at(endpoint.ip, endpoint.port, QUICK_SECONDS)):
+                raise Unreachable(rival, Trouble.RIVAL) from None
             if ended.by_tls:
                 because = await self._who_refuses(endpoint) or str(ended)
                 raise Unreachable(because, Trouble.TLS) from None
@@ -422,20 +420,20 @@ class Link:
 
     def _report_down(self, kind: Trouble, because: str) -> None:
         """Log a problem when its kind changes, not at every attempt."""
-        self._because = because
+        self.because = because
         if kind != self.trouble and self.session is None and not self._local.is_closing:
             self.trouble = kind
             if self._local.rules.is_voter:
-                self._note((f"{self.name} is not connected: {because}", kind is Trouble.CONDOR_HAD))
+                self._note((f"{self.name} is not connected: {because}", kind is Trouble.RIVAL))
 
     def warnings(self) -> Iterator[TaggedWarning]:
         """Warnings for the status; any thread may call this."""
-        if self.session is None and self._because:
+        if self.session is None and self.because:
             text, kind = (
-                f"{self.name} is not connected: {self._because}",
+                f"{self.name} is not connected: {self.because}",
                 TaggedWarning.KIND_UNREACHABLE,
             )
-            yield TaggedWarning(kind=kind, text=text, member=self.name, because=self._because)
+            yield TaggedWarning(kind=kind, text=text, member=self.name, because=self.because)
 
 
 class Peers:
@@ -507,9 +505,10 @@ class Peers:
     def link(self, name: Name) -> Link:
         return self._links[name]
 
-    def with_condor_had(self) -> list[Name]:
-        """The members at whose address HTCondor's own HAD answers."""
-        return [link.name for link in self._links.values() if link.trouble is Trouble.CONDOR_HAD]
+    def rivals(self) -> dict[Name, str]:
+        """Return the warning for each member at whose port the scheduler's own failover answers."""
+        links = self._links.values()
+        return {link.name: link.because for link in links if link.trouble is Trouble.RIVAL}
 
     async def accept(self, _requests: Any, context: Any) -> None:
         """Serve the Connect call of the Election service; messages are bytes."""

@@ -21,7 +21,7 @@ from google.protobuf.message import DecodeError
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.core import messages as core
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import asdict, frozen_struct
 from hadelect.core.versions import Replica, StateMark, Version, is_state_id
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -167,6 +167,8 @@ class Wire:
 MAX_TEXT = 255  # Characters of a name, a pool, a version.
 MAX_WORDS = 2000  # Characters of a reason.
 MAX_NUMBER = int(MAX_TERM)  # Of a term, or of milliseconds.
+MAX_FACTS = 32
+LATEST_TIME = 2**33  # In seconds since 1970.
 
 HEX_256 = re.compile(r"[0-9a-f]{64}")
 MACHINE = re.compile(r"[0-9a-f]{0,16}")
@@ -535,7 +537,23 @@ def put_standing(standing: core.PeerState) -> pb.Standing:
         has_made_way=standing.has_made_way,
         twins=standing.twins,
         faults=fit_warnings(standing.faults),
+        service=put_service(standing.service) if standing.service else None,
     )
+
+
+def put_service(report: core.ServiceReport) -> pb.ServiceReport:
+    """Its faults travel with the other faults of the member."""
+    return pb.ServiceReport(
+        unserved=put_words(report.unserved),
+        term=report.term,
+        facts=put_facts(report.facts),
+        ids=pb.JobIds(**asdict(report.ids)),
+        warnings=fit_warnings(report.warnings),
+    )
+
+
+def put_facts(facts: core.Facts) -> list[pb.ServiceFact]:
+    return [pb.ServiceFact(name=put_words(name), value=value) for name, value in facts]
 
 
 def put_words(text: str) -> str:
@@ -835,7 +853,31 @@ def standing_in(data: bytes) -> core.PeerState:
         has_made_way=standing.has_made_way,
         twins=tuple(named(name, "twins") for name in standing.twins[: 2 * TERM_STRIDE]),
         faults=fit_warnings(standing.faults),
+        service=take_service(standing.service) if standing.HasField("service") else None,
     )
+
+
+def take_service(report: pb.ServiceReport) -> core.ServiceReport:
+    ids = report.ids
+    return core.ServiceReport(
+        unserved=words(report.unserved, "unserved"),
+        term=term(report.term),
+        facts=take_facts(report.facts),
+        ids=core.JobIds(
+            millis(ids.serial, "serial"),
+            millis(ids.next_id, "next_id"),
+            ids.is_closed,
+            min(ids.lost_at, LATEST_TIME),
+            ids.first_void,
+            ids.last_void,
+            ids.lost_jobs,
+        ),
+        warnings=fit_warnings(report.warnings),
+    )
+
+
+def take_facts(facts: Sequence[pb.ServiceFact]) -> core.Facts:
+    return tuple([(words(one.name, "fact"), words(one.value, "fact")) for one in facts[:MAX_FACTS]])
 
 
 def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:

@@ -104,6 +104,7 @@ class Metrics:
         self.peer_up = gauge("peer_up", "1 if heard within one lease.", "peer")
         self.peer_heard = gauge("peer_last_heard_seconds", "Silence of a peer.", "peer")
         self.members_fit = gauge("members_fit", "Members that could lead, this one included.")
+        self.pool_status = gauge("pool_status", "The exit code of `hadelect status` here.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
         self.lease_remaining = gauge("lease_remaining_seconds", "Authority left; 0 if not leading.")
         self.controllee_up = gauge("controllee_up", "1 while our scheduler runs.")

@@ -37,7 +37,9 @@ class Mark(Enum):
     GIVEN_UP = "given_up"  # An operator ended the wait for a dead holder, with --lost.
     # The scheduler.
     RUNS = "runs"
+    SERVES = "serves"  # It has answered as it answers a user.
     ENDED = "ended"
+    JOBS_LOST = "jobs_lost"
     STUCK = "stuck"  # It cannot be killed.
     PROBE_FAILED = "probe_failed"
     PROBE_PASSED = "probe_passed"
@@ -73,6 +75,9 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.PROBE_FAILED: (Mark.PROBE_FAILED, ""),
     Kind.PROBE_UNKNOWN: (Mark.PROBE_FAILED, ""),
     Kind.HANGS: (Mark.PROBE_FAILED, ""),
+    Kind.STUCK: (Mark.PROBE_FAILED, ""),
+    Kind.SERVES: (Mark.SERVES, ""),
+    Kind.IDS_VOID: (Mark.JOBS_LOST, ""),
     Kind.PROBE_PASSED: (Mark.PROBE_PASSED, ""),
     Kind.HOOK_FAILED: (Mark.HOOK_FAILED, "hook"),
     Kind.FENCE_FAILED: (Mark.HOOK_FAILED, "hook"),
@@ -96,6 +101,7 @@ class Milestone:
     other: str = ""
     doubt: float = 0.0  # Seconds by which `at` may be wrong: its clock was corrected meanwhile.
     operator: str = ""
+    ended_before: float = 0.0  # A leader's scheduler had ended this many seconds before it left.
 
 
 @frozen_struct
@@ -136,6 +142,7 @@ def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
         other=_text(fields.get(other))[:LONGEST_NAME],
         doubt=source.doubt,
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
+        ended_before=_seconds(fields.get("ended_ms")),
     )
 
 

@@ -70,6 +70,17 @@ standings = st.builds(
     hears=st.lists(named, unique=True).map(tuple),
     controllee=controllees,
     replica=replicas,
+    service=st.none()
+    | st.builds(
+        core.ServiceReport,
+        unserved=printable,
+        term=number,
+        facts=st.just((("slurm.conf", "c0ffee"),)),
+        ids=st.builds(
+            core.JobIds, number, number, st.booleans(), st.just(5), number, number, number
+        ),
+        warnings=st.just(("the disk will soon be full",)),
+    ),
     is_unable=st.booleans(),
     declines=st.booleans(),
     has_made_way=st.booleans(),

@@ -13,7 +13,7 @@ import pytest
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
-from hadelect.runtime.telemetry.collector_ad import Identity, had_ad, text_of, withdrawal
+from hadelect.schedulers.htcondor.collector_ad import Identity, had_ad, text_of, withdrawal
 from tests.runtime.members import addresses, led, pool_of, until
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
@@ -122,7 +122,8 @@ async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed
         log = running.config.log.path
         assert log is not None
         if installed:
-            await until(lambda: running.member._ad._sent > 3)
+            (ad,) = running.member._ad._troubles
+            await until(lambda: ad._sent > 3)
         assert await running.end() == 0
         assert log.read_text().count("condor_advertise: ") == installed
         assert log.read_text().count("couldn't locate collector: cm1 is not known") == installed

@@ -25,7 +25,8 @@ members_fit, redundancy, lease_remaining_seconds, controllee_up, controllee_rest
 controllee_check_failures_total, elections_total{cause}, role_transitions_total{from,to,cause},
 split_brain_total, failover_seconds_bucket{le}, messages_total{kind,direction,result},
 loop_lag_seconds_bucket{le}, paused, drained, config_mismatch{peer}, config_reload_failed,
-hook_failures_total{hook}, certificate_expiry_timestamp_seconds, build_info{version}
+hook_failures_total{hook}, certificate_expiry_timestamp_seconds, build_info{version},
+pool_status
 """
 PEERS = """
 peer_is_leader{peer}, peer_term{peer}, peer_fit{peer}, peer_drained{peer}, peer_controllee_up{peer},

@@ -1,32 +1,26 @@
 """Shows this member in HTCondor's collectors, as condor_had does: `condor_status -subsystem had`.
 
-Nothing waits for a collector. HTCondor's own condor_advertise sends the ad, beside the event
-loop. A dead collector delays the next ad, a missing program sends none.
+HTCondor's own condor_advertise sends the ad. A dead collector delays the next ad. If the program
+is not installed, nothing is sent.
 """
 
-import asyncio
-import contextlib
 import os
 import shutil
 import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from hadelect import __version__
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
-from hadelect.runtime.driver import Observer
-from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
 LIMIT = 60.0  # Seconds for all collectors. condor_advertise gives a dead one up after 20 s.
-LAST_LIMIT = 2.0  # The same for the withdrawal, for which the end of this process waits.
 MISSED = 3  # Collectors forget an ad that was not sent again for so many intervals.
 
 # The event loop stands still until the new process runs its program, and may not wait for a slow
@@ -46,82 +40,45 @@ class Identity:
     condor_version: str
 
 
-class CollectorAd(Observer):
-    """Observes whether this member leads. `keep` sends the ads."""
+class CollectorAd:
+    """This is HTCondor's `Advertiser`."""
 
-    def __init__(
-        self, in_force: Callable[[], tuple[Config, Rules]], warn: Callable[[str], None]
-    ) -> None:
-        self._in_force = in_force
-        self._warn = warn
-        self._leads = False
-        self._changed = asyncio.Event()
+    def __init__(self) -> None:
         self._started = int(time.time())
         self._sent = 0
         self._identity: Identity | None = None
-        self._turn = threading.Lock()  # One condor_advertise at a time.
+        self._turn = threading.Lock()  # One condor_advertise runs at a time.
         self._process: subprocess.Popen[str] | None = None
         self._over = False
-        self._trouble = ""  # Why the last ad was not sent.
 
-    def stepped(self, old: State, new: State) -> None:
-        leads = new.leading is not None
-        if leads is not self._leads:
-            self._leads = leads
-            self._changed.set()
-
-    async def keep(self) -> None:
-        """Send an ad now, after every change and every HAD_UPDATE_INTERVAL."""
-        while True:
-            self._changed.clear()
-            await self._advertise(UPDATE)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._in_force()[0].log.update_interval):
-                    await self._changed.wait()
-
-    async def withdraw(self) -> None:
-        """At a clean stop, after `keep` was cancelled."""
-        self._over = True
-        if self._process is not None:
-            self._process.kill()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_LIMIT):
-                await self._advertise(WITHDRAW)
-
-    async def _advertise(self, command: str) -> None:
-        config, rules = self._in_force()
-        try:
-            trouble = await in_a_daemon_thread(
-                "condor_advertise", lambda: self._send(config, rules, command)
-            )
-        except (OSError, ValueError) as error:  # ValueError: a name that cannot be resolved.
-            trouble = str(error)
-        if trouble and trouble != self._trouble:
-            self._warn(f"condor_advertise: not all collectors know of this member: {trouble}")
-        self._trouble = trouble
-
-    # --- in the thread -------------------------------------------------------------------------
-
-    def _send(self, config: Config, rules: Rules, command: str) -> str:
-        """Return why the ad was not sent to all collectors; "" if it was, or need not be."""
+    def send(self, config: Config, rules: Rules, *, leads: bool) -> None:
         program = config.advertise and shutil.which(config.advertise)
         if not program:
-            return ""
+            return
         with self._turn:
-            if command == WITHDRAW:
-                return (
-                    self._run(config, program, command, withdrawal(self._identity.name))[1]
-                    if self._identity
-                    else ""
-                )
             if self._identity is None:
                 self._identity = identity_of(config, self._run(config, program, "-version")[0])
             if self._over:
-                return ""
+                return
             self._sent += 1
             running = {"DaemonStartTime": self._started, "UpdateSequenceNumber": self._sent}
-            ad = had_ad(config, rules, self._identity, leads=self._leads) | running
-            return self._run(config, program, command, text_of(ad))[1]
+            ad = had_ad(config, rules, self._identity, leads=leads) | running
+            self._advertise(config, program, UPDATE, text_of(ad))
+
+    def interrupt(self) -> None:
+        self._over = True
+        if self._process is not None:
+            self._process.kill()
+
+    def withdraw(self, config: Config) -> None:
+        program = config.advertise and shutil.which(config.advertise)
+        with self._turn:
+            if program and self._identity:
+                self._advertise(config, program, WITHDRAW, withdrawal(self._identity.name))
+
+    def _advertise(self, config: Config, program: str, command: str, ad: str) -> None:
+        if because := self._run(config, program, command, ad)[1]:
+            raise OSError(f"condor_advertise: not all collectors know of this member: {because}")
 
     def _run(self, config: Config, program: str, command: str, ad: str = "") -> tuple[str, str]:
         """Return what it prints, and why it failed."""

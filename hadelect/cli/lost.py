@@ -1,0 +1,70 @@
+"""`hadelect lost`: the job ids that are void after an unplanned end, and the jobs that had them."""
+
+import asyncio
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import click
+
+from hadelect.cli.history import Entry, RemoteHistory, merged_entries
+from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
+from hadelect.cli.output import counted
+from hadelect.cli.targets import pool_to_ask
+from hadelect.config.errors import printable
+from hadelect.core.log_events import Kind
+from hadelect.runtime.telemetry.milestones import event_of
+
+Loss = dict[str, Any]
+KINDS = (Kind.IDS_VOID, Kind.JOB_LOST)
+
+
+@click.command()
+@click.option("--since", type=Time(), default="", help=f"From then on: {TIME_HELP}.")
+@format_option
+@config_options
+def lost(source: ConfigSource, since: str, form: str) -> None:
+    """Show which jobs were lost when the scheduler ended unplanned, or its state was restored.
+
+    A job whose id is in a void range was lost, also if it is not named. This needs HAD_SCHEDULER.
+    Exit code: 0, or 3 if no member's history could be read.
+    """
+    pool = pool_to_ask(source)
+
+    async def read() -> list[Entry]:
+        sources = [RemoteHistory(pool, entry.name) for entry in pool.members]
+        entries = merged_entries(sources, since, follow=False)
+        return [entry async for entry in entries if event_of(entry)[0] in KINDS]
+
+    losses = losses_in(asyncio.run(read()))
+    if form == "json":
+        click.echo(json.dumps({"losses": losses}))
+        return
+    for line in [line for loss in losses for line in lines_of(loss)] or ["no loss is recorded"]:
+        click.echo(printable(line))
+
+
+def losses_in(entries: Iterable[Entry]) -> list[Loss]:
+    """Return one loss for each start that skipped ids, in the form of the JSON output."""
+    losses: list[Loss] = []
+    for entry in entries:
+        kind, fields = event_of(entry)
+        if kind is Kind.IDS_VOID:
+            ids = {"first_void_id": fields.get("first"), "last_void_id": fields.get("last")}
+            losses.append({"time": entry["time"], "member": entry["member"], **ids, "jobs": []})
+        elif kind is Kind.JOB_LOST:
+            own = [loss for loss in losses if loss["member"] == entry["member"]]
+            known = {key: fields.get(key) or None for key in ("user", "directory", "script")}
+            for loss in own[-1:]:
+                loss["jobs"].append({"id": fields.get("job"), **known})
+    return losses
+
+
+def lines_of(loss: Loss) -> Iterator[str]:
+    void = f"job ids {loss['first_void_id']} to {loss['last_void_id']} are void"
+    known = counted(len(loss["jobs"]), "lost job")
+    yield f"{loss['time']}  {loss['member']}  {void}; {known} known"
+    for job in loss["jobs"]:
+        script = f"{job['script']} on {loss['member']}" if job["script"] else "unknown"
+        user, directory = (job[key] or "unknown" for key in ("user", "directory"))
+        yield f"  job {job['id']}  user {user}  directory {directory}  script {script}"

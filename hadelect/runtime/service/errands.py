@@ -1,0 +1,214 @@
+"""Runs the module's steps around a start and a stop of the scheduler, and its probe.
+
+To the core these steps are a part of the hooks. The administrator's own hook runs first before a
+start or stop, and last after a stop. So it may mount the state, and it can still ask the scheduler.
+A step that fails or hangs is a warning, and never a veto.
+"""
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol, TypeVar
+
+from hadelect.config.errors import printable
+from hadelect.core.effects import Cancel, Run
+from hadelect.core.events import CommandFinished, Event, ServiceLogged
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.log_events import Kind, logged
+from hadelect.core.vocabulary import Cause, CommandKind, Outcome
+from hadelect.runtime.driver import ErrandPort
+from hadelect.runtime.service.ledger import Ledger
+from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.schedulers.service import Answer, Service, StartPlan
+
+T = TypeVar("T")
+STEP_SECONDS = 10.0
+CRASHES = (Cause.SILENCE, Cause.NOTICE)
+FILE_TIME_SLACK = 0.05  # A file's time comes from a clock that may be one tick behind.
+ENDING_SECONDS = 3.0  # A scheduler that shuts down ends this soon after its last save.
+HISTORY_SECONDS = 0.2  # The history is written by a thread of its own.
+LONGEST_TEXT = 300  # Of a user's name or directory in the history.
+
+
+class Supervisor(Protocol):
+    prelude: tuple[str, ...]  # The next start runs this command first.
+
+    @property
+    def errands(self) -> ErrandPort: ...
+
+
+async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
+    """Run a method of the module in a thread. Return its error: it must not end the daemon."""
+    try:
+        async with asyncio.timeout(seconds):
+            return await in_a_daemon_thread("scheduler", work)
+    except TimeoutError:
+        return TimeoutError(f"it did not end within {seconds:g} s")
+    except Exception as error:  # noqa: BLE001 - A fault of a module never ends a healthy scheduler.
+        return error
+
+
+def secure(paths: Sequence[Path]) -> None:
+    """Write these files to the disk now: a second power cut must not hide the first one's loss."""
+    for path in paths:
+        with path.open("rb") as file:
+            os.fsync(file.fileno())
+
+
+@frozen_struct
+class ErrandDeps:
+    service: Service
+    ledger: Ledger
+    hear: Callable[[Event], None]
+    publish: Callable[[], None]  # Tells the other members of the ledger's newest entry.
+    history: Path
+    has_own_probe: Callable[[], bool]  # The administrator has set <X>_CHECK.
+    is_paused: Callable[[], bool]
+
+
+class ServiceErrands:
+    """Stands between the driver and the supervisor's commands."""
+
+    def __init__(self, deps: ErrandDeps, supervisor: Supervisor) -> None:
+        self._deps = deps
+        self._supervisor = supervisor
+        self._in_hook: dict[int, Run] = {}  # The module's step follows these hooks.
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._stopped_at: float | None = None  # When the planned stop that is under way began.
+        self.unanswered = 0  # The ledger's serial for our last start, until the scheduler answers.
+        self.follows_crash = False  # Our last start came after an unplanned end.
+        self.unrepaired = ""  # This is a warning if the repair for that start has failed.
+
+    def run(self, effect: Run) -> None:
+        if effect.errand is CommandKind.CHECK and not self._deps.has_own_probe():
+            self._spawn(self._probe(effect))
+        elif effect.errand is CommandKind.POST_STOP:
+            self._spawn(self._after_stop(effect))
+        else:
+            if effect.errand in (CommandKind.PRE_START, CommandKind.PRE_STOP):
+                self._in_hook[effect.id] = effect
+            self._supervisor.errands.run(effect)
+
+    def cancel(self, effect: Cancel) -> None:
+        self._in_hook.pop(effect.id, None)
+        self._supervisor.errands.cancel(effect)
+
+    def takes(self, ran: CommandFinished) -> bool:
+        """Return whether a step follows this hook. The core then hears of both after that step."""
+        run = self._in_hook.pop(ran.id, None)
+        if run is not None and run.errand is CommandKind.PRE_STOP:
+            self._spawn(self._before_stop(ran))
+        elif run is not None and ran.outcome is Outcome.DONE:
+            self._spawn(self._before_start(run, ran))
+        else:
+            return False
+        return True
+
+    def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def _log(self, kind: Kind, **fields: int | str) -> None:
+        self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
+
+    async def _step(self, what: str, work: Callable[[], T]) -> T | None:
+        done = await call(work)
+        if isinstance(done, Exception):
+            self._log(Kind.SERVICE_WARNING, because=f"{what} has failed: {done}")
+            return None
+        return done
+
+    async def _probe(self, run: Run) -> None:
+        answer = await call(partial(self._deps.service.ask, leads=True), seconds=None)
+        if isinstance(answer, Exception):
+            answer = Answer(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
+        self._deps.hear(CommandFinished(run.id, answer.outcome, answer.because))
+
+    # --- A stop ---
+
+    async def _before_stop(self, ran: CommandFinished) -> None:
+        await self._step("the step before a stop", self._deps.service.before_stop)
+        self._stopped_at = time.time()
+        self._deps.hear(ran)
+
+    async def _after_stop(self, run: Run) -> None:
+        """Close the ledger's entry if the scheduler has saved its state since its stop began.
+
+        In a pause the administrator may shut it down by its own command. It then saves everything.
+        """
+        service, ledger = self._deps.service, self._deps.ledger
+        began, ended, self._stopped_at = self._stopped_at, time.time(), None
+        await self._step("the step after a stop", service.after_stop)
+        is_planned = began is not None or self._deps.is_paused()
+        counter = await self._step("reading the job ids", service.counter) if is_planned else None
+        if counter and (
+            counter.all_saved_at >= ended - ENDING_SECONDS
+            if began is None
+            else counter.saved_at >= began - FILE_TIME_SLACK
+        ):
+            next_id = service.later_id(counter.next_id, ledger.newest.next_id)
+            ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
+            self._deps.publish()
+        self._supervisor.errands.run(run)
+
+    # --- A start ---
+
+    async def _before_start(self, run: Run, ran: CommandFinished) -> None:
+        """A scheduler that fails at every start has given no ids, and does not use them up."""
+        ledger = self._deps.ledger
+        known = ledger.newest
+        is_open = known.serial not in (0, self.unanswered) and not known.is_closed
+        self.follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
+        plan = await self._plan(known.next_id)
+        self._supervisor.prelude = plan.repair
+        entry = replace(ledger.newest, next_id=plan.next_id, is_closed=False)
+        if plan.void is not None:
+            first, last = plan.void
+            entry = replace(
+                entry,
+                lost_at=int(time.time()),
+                first_void=first,
+                last_void=last,
+                lost_jobs=len(plan.lost),
+            )
+        ledger.add(entry)
+        self.unanswered = ledger.newest.serial
+        self._deps.publish()
+        self._deps.hear(ran)
+        self._tell_of(plan)
+        if plan.void is not None:
+            await asyncio.sleep(HISTORY_SECONDS)
+            scripts = [Path(job.script) for job in plan.lost if job.script]
+            await call(partial(secure, [self._deps.history, *scripts]), seconds=None)
+
+    async def _plan(self, given: int) -> StartPlan:
+        """If the module fails, the scheduler starts all the same. The next start tries again."""
+        service = self._deps.service
+        await self._step("the step after a stop", service.after_stop)  # An earlier daemon's stop.
+        plan = await call(partial(service.plan_start, given, is_unplanned=self.follows_crash))
+        if not isinstance(plan, Exception):
+            self.unrepaired = ""
+            return plan
+        warning = (
+            f"the repair before the last start has failed ({plan}), so job ids may be given twice;"
+            " mend that, then run `hadelect restart`"
+        )
+        self.unrepaired = warning if self.follows_crash else ""
+        return StartPlan(given, warning=warning)
+
+    def _tell_of(self, plan: StartPlan) -> None:
+        if plan.warning:
+            self._log(Kind.SERVICE_WARNING, because=plan.warning)
+        if plan.void is not None:
+            self._log(Kind.IDS_VOID, first=plan.void[0], last=plan.void[1], jobs=len(plan.lost))
+        for job in plan.lost:
+            user, directory = (printable(text)[:LONGEST_TEXT] for text in (job.user, job.directory))
+            self._log(Kind.JOB_LOST, job=job.id, user=user, directory=directory, script=job.script)

@@ -1,0 +1,352 @@
+"""Asks all the time whether users are served, and whether this member could serve them.
+
+1. Every member asks the scheduler as a user would, and looks at its own machine. The module's
+   methods run in threads, so they never delay a heartbeat.
+2. A finding must last before it counts (findings.py). Only before a planned move does a fresh
+   finding count at once.
+3. The members tell each other what they find. verdict.py says what follows from that.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from hadelect.config.model import Config
+from hadelect.core.events import (
+    MakeWay,
+    ReadinessChanged,
+    SchedulerStuck,
+    ServiceChanged,
+    ServiceLogged,
+)
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.log_events import Kind, logged
+from hadelect.core.messages import Facts, ServiceReport
+from hadelect.core.queries import best_successor, reaches
+from hadelect.core.state import State
+from hadelect.core.vocabulary import CommandKind, ControlleeState, Name, Outcome
+from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands, Supervisor, call
+from hadelect.runtime.service.findings import Findings, Timing
+from hadelect.runtime.service.ledger import Ledger
+from hadelect.runtime.service.stuck import ThreadWatch
+from hadelect.runtime.service.verdict import (
+    AGREEING,
+    UNPROVED,
+    cannot_reach,
+    report_of,
+    unserved_peers,
+    verdict_on,
+)
+from hadelect.runtime.telemetry import history
+from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
+from hadelect.supervisor import linux
+
+CHECK_SECONDS = 5.0  # A question before a planned move may take this long.
+RECENT_LOSS_SECONDS = 600  # A leader that follows within this time cleans up once more.
+
+
+@frozen_struct
+class Look:
+    """What one look at this machine has found."""
+
+    obstacles: tuple[Obstacle, ...]
+    facts: Facts = ()
+    difference: str | None = None  # None means that nothing was compared.
+    next_id: int = 0  # Only the leader reads it. 0 means that it is unknown.
+
+
+@frozen_struct
+class WatchDeps:
+    driver: Driver
+    config: Callable[[], Config]
+    readiness: Callable[[ReadinessChanged], None]
+    warn: Callable[[str], None]
+    timing: Timing = Timing()
+
+
+class ServiceWatch(Observer):
+    """Must be created inside a running loop."""
+
+    def __init__(self, service: Service, deps: WatchDeps) -> None:
+        self._service = service
+        self._deps = deps
+        self._driver, self._timing = deps.driver, deps.timing
+        self.ledger = Ledger(deps.config().state_dir, deps.warn)
+        self.errands: ServiceErrands | None = None
+        self._runs_on: Name | None = None  # The member whose scheduler runs, as far as we know.
+        self._of_run: list[asyncio.Task[None]] = []  # These tasks end with that run.
+        self._killing: asyncio.Task[None] | None = None
+        self._findings = Findings(deps.timing)
+        self._leaders: tuple[Name, Facts] | None = None  # These are kept while no leader is heard.
+        self._has_news = asyncio.Event()  # The next look shall not wait.
+        self._report = ServiceReport()
+        self._published: ServiceReport | None = None
+
+    def attach(self, supervisor: Supervisor) -> ServiceErrands:
+        deps = ErrandDeps(
+            self._service,
+            self.ledger,
+            self._driver.hear,
+            self._publish,
+            self._deps.config().state_dir / history.FILE,
+            self._has_own_probe,
+            lambda: bool(self._driver.rules.paused),
+        )
+        self.errands = ServiceErrands(deps, supervisor)
+        self._publish()
+        if not self._driver.rules.never_leads:
+            self._deps.readiness(ReadinessChanged(UNPROVED.text))
+        return self.errands
+
+    async def keep(self) -> None:
+        """Run until cancelled."""
+        try:
+            await asyncio.gather(self._look_again_and_again(), self.ledger.keep())
+        finally:
+            for task in (*self._of_run, *filter(None, [self._killing])):
+                task.cancel()
+            if self.errands is not None:
+                self.errands.close()
+
+    def _has_own_probe(self) -> bool:
+        return CommandKind.CHECK.value in dict(self._deps.config().errands)
+
+    @property
+    def _leads(self) -> bool:
+        return self._driver.state.leading is not None
+
+    def _publish(self) -> None:
+        self._report = replace(self._report, ids=self.ledger.newest)
+        if self._report != self._published:
+            self._published = self._report
+            self._driver.hear(ServiceChanged(self._report))
+
+    def stepped(self, old: State, new: State) -> None:
+        for peer in new.peers if new.peers is not old.peers else ():
+            report = peer.standing.service if peer.standing else None
+            if report is not None and self.ledger.hear(report.ids):
+                self._publish()
+        if (runs_on := self._where_it_runs(new)) != self._runs_on:
+            self._begin_run(runs_on)
+
+    def _where_it_runs(self, state: State) -> Name | None:
+        rules, controllee = self._driver.rules, state.controllee
+        if state.leading is None and state.leader is not None and state.leader in rules.others:
+            peer = state.peer(state.leader)
+            if peer.standing and reaches(rules, peer, state.now):
+                controllee = peer.standing.controllee
+        return state.leader if controllee.state is ControlleeState.RUNNING else None
+
+    def _begin_run(self, runs_on: Name | None) -> None:
+        """Forget the answers of the last run. A question to it may hang for half a minute."""
+        for task in self._of_run:
+            task.cancel()
+        self._runs_on = runs_on
+        self._findings.begin_run(time.monotonic(), runs=runs_on is not None)
+        self._has_news.set()
+        parts: list[Coroutine[Any, Any, None]] = [self._ask_again_and_again()] if runs_on else []
+        if runs_on == self._driver.rules.me:
+            parts += [self._end_if_stuck(), self._clean_up()]
+        self._of_run = [asyncio.get_running_loop().create_task(part) for part in parts]
+
+    # --- Are users served? ---
+
+    async def _ask(self, seconds: float | None = None) -> Answer:
+        answer = await call(partial(self._service.ask, leads=self._leads), seconds)
+        if isinstance(answer, Exception):
+            is_late = isinstance(answer, TimeoutError)
+            return Answer(
+                Outcome.FAILED if is_late else Outcome.UNKNOWN, f"it cannot be asked: {answer}"
+            )
+        return answer
+
+    async def _ask_again_and_again(self) -> None:
+        has_served = False
+        while True:
+            answer, now = await self._ask(), time.monotonic()
+            was_unserved = self._findings.unserved(now)
+            self._findings.note(now, answer)
+            if answer.outcome is Outcome.DONE:
+                if was_unserved or not has_served:
+                    self._has_news.set()
+                if self._leads and not has_served and self.errands is not None:
+                    self.errands.unanswered = 0
+                    name = self._driver.rules.identity.controllee
+                    self._driver.hear(ServiceLogged(logged(Kind.SERVES, scheduler=name)))
+                has_served = True
+            await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.look)
+
+    def _is_served(self) -> bool:
+        return self._findings.is_served(time.monotonic())
+
+    # --- Could this member serve? ---
+
+    async def _look_again_and_again(self) -> None:
+        while True:
+            self._has_news.clear()
+            runs_on, state = self._runs_on, self._driver.state
+            if state.leader and (report := report_of(self._driver.rules, state, state.leader)):
+                self._leaders = (state.leader, report.facts)
+            self._leaders = None if self._leads else self._leaders
+            looking = asyncio.ensure_future(call(self._look, seconds=None))
+            while not (await asyncio.wait([looking], timeout=self._timing.unserved))[0]:
+                hangs = "its checks of the scheduler's files hang; does that disk answer?"
+                await self._judge(self._failed_look(hangs))
+            look = looking.result()
+            if isinstance(look, Exception):
+                look = self._failed_look(f"its checks have failed: {look}")
+            await self._judge(self._with_ids(look) if self._runs_on == runs_on else look)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._timing.look):
+                    await self._has_news.wait()
+
+    def _look(self) -> Look:
+        """This runs in a thread."""
+        service, runs_on, leaders = self._service, self._runs_on, self._leaders
+        obstacles = tuple(service.obstacles(in_doubt=not self._is_served()))
+        if self._driver.rules.never_leads:
+            return Look(obstacles)
+        facts = service.facts(leads=self._leads)
+        counter = service.counter() if runs_on == self._driver.rules.me else None
+        nothing_differs = "" if runs_on else None  # It leads, or the leader tells no facts.
+        difference = service.difference(facts, leaders[1], leaders[0]) if leaders else None
+        next_id = counter.next_id if counter else 0
+        return Look(obstacles, facts, difference or nothing_differs, next_id)
+
+    def _failed_look(self, because: str) -> Look:
+        return Look((Obstacle(Severity.NOT_READY, because),), self._report.facts)
+
+    def _with_ids(self, look: Look) -> Look:
+        """Note the ids that the scheduler has given. Add an obstacle if it gives old ones again."""
+        known, errands = self.ledger.newest, self.errands
+        if errands is not None and errands.unrepaired and self._leads:
+            unrepaired = Obstacle(Severity.WARNING, errands.unrepaired)
+            look = replace(look, obstacles=(*look.obstacles, unrepaired))
+        if not look.next_id or look.next_id == known.next_id:
+            return look
+        if self._service.later_id(look.next_id, known.next_id) == look.next_id:
+            self.ledger.add(replace(known, next_id=look.next_id, is_closed=False))
+            return look
+        text = (
+            f"the scheduler gives job ids below {known.next_id}, which may have been given before;"
+            " read the log of its start, then run `hadelect restart`"
+        )
+        return replace(look, obstacles=(*look.obstacles, Obstacle(Severity.NOT_READY, text)))
+
+    async def _judge(self, look: Look) -> None:
+        rules, state = self._driver.rules, self._driver.state
+        others = len(unserved_peers(rules, state)) >= AGREEING
+        now = time.monotonic()
+        sight = self._findings.sight(now, look.obstacles, look.difference, others=others)
+        verdict = verdict_on(rules, state, sight)
+        self._report = replace(
+            self._report,
+            facts=look.facts,
+            unserved=verdict.unserved,
+            term=state.term if verdict.unserved else ServiceReport().term,
+            faults=verdict.faults,
+            warnings=verdict.warnings,
+        )
+        self._publish()
+        gravest = verdict.gravest or Obstacle(Severity.WARNING, "")
+        self._deps.readiness(ReadinessChanged(gravest.text, gravest.severity >= Severity.UNABLE))
+        if self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
+            await self._make_way(gravest)
+
+    async def _make_way(self, obstacle: Obstacle) -> None:
+        """The successor may not have reported a fresh difference yet, so we compare here, too."""
+        rules, state = self._driver.rules, self._driver.state
+        to = best_successor(rules, state, state.now)
+        if to is None:
+            return
+        if theirs := report_of(rules, state, to):
+            compare = partial(self._service.difference, theirs.facts, self._report.facts, rules.me)
+            if await call(compare, CHECK_SECONDS):
+                return
+        cannot_save = obstacle.severity is Severity.CANNOT_SAVE
+        await self._driver.ask(
+            lambda number: MakeWay(number, to, obstacle.text, cannot_save), "hadelect"
+        )
+
+    # --- Before a planned move ---
+
+    async def own_facts(self) -> Facts:
+        facts = await call(partial(self._service.facts, leads=self._leads), CHECK_SECONDS)
+        return self._report.facts if isinstance(facts, Exception) else facts
+
+    async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
+        """Return what this standby lacks now, and why it gets no answer from the scheduler."""
+        looking = call(partial(self._service.obstacles, in_doubt=True), CHECK_SECONDS)
+        obstacles, facts, answer = await asyncio.gather(
+            looking, self.own_facts(), self._ask(CHECK_SECONDS)
+        )
+        found = [] if isinstance(obstacles, Exception) else obstacles
+        lacks = [one.text for one in found if one.severity >= Severity.UNABLE]
+        difference = await call(partial(self._service.difference, facts, leaders, leader))
+        return next(iter(lacks), str(difference)), answer.because
+
+    async def harm_at(
+        self, to: Name, examine: Callable[[Facts], Awaitable[tuple[str, str]]]
+    ) -> str:
+        """Return why the jobs would be harmed on that member, or "" if nothing says so."""
+        rules, state = self._driver.rules, self._driver.state
+        if report_of(rules, state, to) is None:
+            return ""
+        lacks, unserved = await examine(await self.own_facts())
+        if lacks or not unserved or len(unserved_peers(rules, state)) >= AGREEING:
+            return lacks
+        serves_here = (await self._ask(CHECK_SECONDS)).outcome is Outcome.DONE
+        return cannot_reach(rules.me, unserved) if serves_here else ""
+
+    # --- On the leader ---
+
+    async def _clean_up(self) -> None:
+        """Repeat the module's clean-up after an unplanned end until it has succeeded."""
+        is_recent = time.time() - self.ledger.newest.lost_at < RECENT_LOSS_SECONDS
+        if not (is_recent or (self.errands is not None and self.errands.follows_crash)):
+            return
+        while not self._is_served():  # noqa: ASYNC110 - The last answer is no event.
+            await asyncio.sleep(self._timing.look / 5)
+        told = ""
+        while True:
+            await asyncio.sleep(self._timing.clean_up)
+            failure = str(await call(self._service.after_repair, seconds=None))
+            if not failure:
+                return
+            if failure != told:
+                told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
+                self._driver.hear(ServiceLogged(warning, warning=True))
+
+    async def _end_if_stuck(self) -> None:
+        """The limits that the administrator has set for a probe win."""
+        watch = ThreadWatch(0)
+        while True:
+            await asyncio.sleep(self._timing.look)
+            state = self._driver.state
+            if self._has_own_probe() or self._deps.config().check.is_tuned:
+                continue
+            if watch.pid != state.controllee.pid:
+                watch = ThreadWatch(state.controllee.pid)
+            because = await call(watch.answers if self._is_served() else watch.why_stuck)
+            answer = self._findings.answer
+            is_silent = answer is None or answer.outcome is not Outcome.UNKNOWN
+            if isinstance(because, str) and because and is_silent and not self._driver.rules.paused:
+                self._killing = asyncio.get_running_loop().create_task(self._kill_if_stuck(watch))
+                self._driver.hear(SchedulerStuck(state.term, because))
+
+    async def _kill_if_stuck(self, watch: ThreadWatch) -> None:
+        """A deadlocked scheduler does not end at SIGTERM. Do not wait for <X>_STOP_TIMEOUT."""
+        with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
+            process = linux.pidfd_open(watch.pid)
+            opened.callback(os.close, process)
+            await asyncio.sleep(self._timing.look)
+            while self._driver.state.check.hung:
+                await asyncio.sleep(self._timing.look)
+                because = await call(watch.why_stuck)
+                if isinstance(because, str) and because:
+                    linux.kill(process)

@@ -1,0 +1,230 @@
+"""Checks for `hadelect check pool` that each machine is configured for all central managers.
+
+1. HTCondor's own tools answer (condor_status, condor_config_val). Without them nothing is checked.
+2. No machine is waited for longer than the given time. Execute nodes come and go: only a central
+   manager that does not answer is a finding.
+"""
+
+import asyncio
+import contextlib
+import re
+import shutil
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from fnmatch import fnmatch
+from ipaddress import ip_address, ip_network
+
+from hadelect.config.errors import printable
+from hadelect.config.model import PoolView
+from hadelect.config.own_entry import resolve_within_limit
+from hadelect.config.values import is_literal
+from hadelect.schedulers.interface import Findings
+
+AT_ONCE = 8  # Processes.
+SHOWN = 3  # Machines named in one finding.
+ALLOW = ("ALLOW_NEGOTIATOR", "HOSTALLOW_NEGOTIATOR")
+NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW)
+OURS = {  # Daemons that hadelect replaces or runs itself, and what condor_master's do beside them.
+    "HAD": "it may start a second negotiator",
+    "NEGOTIATOR": "it runs a second negotiator",
+    "REPLICATION": "it overwrites the state that hadelect replicates",
+}
+
+Addresses = Mapping[str, frozenset[str]]  # Of host names, as far as they resolve.
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    name: str
+    ip: str
+    values: Mapping[str, str] | None = None  # Of NAMES, those that are defined; None = no answer.
+    pool: tuple[str, ...] = ()  # The options that name a collector which knows it.
+
+    def words(self, name: str) -> list[str]:
+        return re.split(r"[,\s]+", (self.values or {}).get(name, "").strip())
+
+
+class ToolError(Exception):
+    """A tool of HTCondor's has failed; the text says why."""
+
+
+async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
+    if not pool.runs_negotiator or not all(
+        map(shutil.which, ("condor_status", "condor_config_val"))
+    ):
+        return Findings()
+    end = asyncio.get_running_loop().time() + seconds
+    hosts = {entry.host for entry in pool.members}
+    try:
+        listed = await list_machines(hosts, end - seconds / 2)
+    except ToolError as error:
+        return Findings(warnings=(f"condor_status: {error}",))
+    turns = asyncio.Semaphore(AT_ONCE)
+    machines = await asyncio.gather(*(ask_machine(one, turns, end) for one in listed))
+    named = hosts.union(*(map(host_of, machine.words("COLLECTOR_HOST")) for machine in machines))
+    known = await asyncio.to_thread(resolve_within_limit, named - {""})
+    return judge_machines(sorted(hosts), machines, known)
+
+
+# --- asking ---
+
+
+async def run_tool(*command: str) -> tuple[str, str]:
+    """What it prints on stdout and stderr. Raises ToolError."""
+    process = await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        out, err = await process.communicate()
+    except asyncio.CancelledError:  # Its time is over.
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+        raise
+    output, complaint = out.decode(errors="replace"), err.decode(errors="replace")
+    if process.returncode and not output.strip() and "Not defined" not in complaint:
+        first = printable(complaint.strip().partition("\n")[0])
+        raise ToolError(first or f"exit code {process.returncode}")
+    return output, complaint
+
+
+async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
+    """All that any collector knows: one that has just started knows few. Raises ToolError."""
+    errors: list[str] = []
+
+    async def ask(*pool: str) -> list[Machine]:
+        try:
+            async with asyncio.timeout_at(end):
+                words = (*pool, "-master", "-af", "Name", "MyAddress")
+                listed, _ = await run_tool("condor_status", *words)
+        except (ToolError, TimeoutError) as error:
+            errors.append(str(error) or "no answer in time")
+            return []
+        return [replace(one, pool=pool) for one in parse_machines(listed)]
+
+    # Without -pool it asks any of COLLECTOR_HOST, which need not be a member. The next question may
+    # go to one that hangs: so a named collector, later in this list, takes its place.
+    lists = await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
+    found = {one.name: one for listed in lists for one in listed}
+    if errors and not found:
+        raise ToolError(errors[0])
+    return list(found.values())
+
+
+def parse_machines(listed: str) -> list[Machine]:
+    """Lines such as `cm1.example.org <10.0.0.1:9618?addrs=…>`."""
+    found = re.findall(r"^(\S+) <\[?([\da-fA-F.:]+?)\]?:\d+[?>]", listed, re.MULTILINE)
+    return [Machine(name, ip) for name, ip in dict(found).items()]
+
+
+async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) -> Machine:
+    """The machine with its values, if it answers until `end`."""
+    try:
+        async with asyncio.timeout_at(end), turns:
+            words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
+            output, complaint = await run_tool("condor_config_val", *words)
+    except (ToolError, TimeoutError):
+        return machine
+    undefined = re.findall(r"^Not defined: (\w+)$", complaint, re.MULTILINE)
+    defined = [name for name in NAMES if name not in undefined]  # One line for each, in order.
+    return replace(machine, values=dict(zip(defined, output.splitlines(), strict=False)))
+
+
+# --- judging ---
+
+
+def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Addresses) -> Findings:
+    """`hosts`: those of HAD_LIST."""
+    machines = sorted(machines, key=lambda machine: machine.name)
+    answered = [machine for machine in machines if machine.values is not None]
+    managers = {
+        host: next((one for one in machines if is_same(host, one.name, one.ip, known)), None)
+        for host in hosts
+    }
+    critical, warnings = [], []
+    for daemon, harm in OURS.items():
+        ran = [one for one in answered if daemon in map(str.upper, one.words("DAEMON_LIST"))]
+        if ran:
+            critical.append(
+                f"DAEMON_LIST on {names_of(ran)} contains {daemon}: {harm}; take it out and run"
+                " condor_reconfig there"
+            )
+    for host, manager in managers.items():
+        if manager is None:
+            warnings.append(
+                f"no condor_master of {host} is in any collector (condor_status -master)"
+            )
+        elif manager.values is None:
+            warnings.append(f"{host} does not answer condor_config_val")
+        elif "COLLECTOR" not in map(str.upper, manager.words("DAEMON_LIST")):
+            warnings.append(
+                f"DAEMON_LIST on {host} lacks COLLECTOR, which each central manager runs"
+            )
+    for host in hosts:
+        lacking = [one for one in answered if not is_collector(host, one, known)]
+        if lacking:
+            warnings.append(
+                f"COLLECTOR_HOST on {names_of(lacking)} lacks {host}: what runs there does not find"
+                " the negotiator when that is the only collector left"
+            )
+        refusing = [one for one in answered if refuses(one, host, known)]
+        if refusing:
+            warnings.append(
+                f"ALLOW_NEGOTIATOR on {names_of(refusing)} lacks {host}: no job there is matched"
+                " while that member leads"
+            )
+    asked = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
+    return Findings(tuple(critical), tuple(warnings), (asked,))
+
+
+def is_same(host: str, name: str, ip: str, known: Addresses) -> bool:
+    return host.lower() == name.lower() or ip in known.get(host, {host})
+
+
+def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
+    """Whether COLLECTOR_HOST of that machine names this host, under whatever name."""
+    for entry in machine.words("COLLECTOR_HOST"):
+        other = host_of(entry)
+        same = known.get(host, frozenset({host})) & known.get(other, frozenset({other}))
+        if same or other.lower() == host.lower():
+            return True
+    return False
+
+
+def host_of(entry: str) -> str:
+    """The host of `cm1.example.org:9618?sock=collector` or `<[2001:db8::1]:9618>`."""
+    entry = entry.strip("<>").partition("?")[0]
+    if entry.startswith("["):
+        return entry[1:].partition("]")[0]
+    return entry.partition(":")[0] if entry.count(":") == 1 else entry
+
+
+def refuses(machine: Machine, host: str, known: Addresses) -> bool:
+    """Whether its schedd takes no word from a negotiator on `host`. Without a list, HTCondor's
+    defaults hold, which fit.
+    """
+    patterns = [word for name in ALLOW for word in machine.words(name) if word]
+    if not patterns or "SCHEDD" not in map(str.upper, machine.words("DAEMON_LIST")):
+        return False
+    places = {host.lower(), *known.get(host, ())}
+    return not any(admits(pattern, place) for pattern in patterns for place in places)
+
+
+def admits(pattern: str, place: str) -> bool:
+    """Whether an entry of an ALLOW_ list fits a host name or address. It may begin with a user."""
+    user, slash, where = pattern.partition("/")
+    if "@" in user:
+        return not slash or admits(where, place)
+    if slash:
+        with contextlib.suppress(ValueError):
+            return is_literal(place) and ip_address(place) in ip_network(pattern, strict=False)
+    return fnmatch(place.lower(), host_of(pattern).lower())
+
+
+def names_of(machines: list[Machine]) -> str:
+    shown = [machine.name for machine in machines[:SHOWN]]
+    more = len(machines) - len(shown)
+    return ", ".join(shown) + (f" and {more} more" if more else "")

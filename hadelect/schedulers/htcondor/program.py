@@ -1,0 +1,124 @@
+"""What HTCondor's own tools say about a daemon that hadelect runs."""
+
+import os
+import pwd
+import subprocess
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ErrandSpec, PoolView
+from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
+from hadelect.schedulers.interface import Findings, Program, StatePlace, is_path
+
+NEGOTIATOR = "condor_negotiator"
+USUAL_CONFIGS = (Path("/etc/condor/condor_config"), Path("/usr/local/etc/condor_config"))
+ANSWER_SECONDS = 5.0
+
+
+class CondorDaemon(Program):
+    no_configuration = "ONLY_ENV"
+
+    @staticmethod
+    def is_called(name: str) -> bool:
+        return name.startswith("condor_")
+
+    @staticmethod
+    def default_environment(spec: ControlleeSpec) -> dict[str, str]:
+        """A script may start the negotiator. A condor_master has a family of its own."""
+        started = Path(spec.argv[0]).name if spec.argv else ""
+        is_daemon = spec.name.upper() == "NEGOTIATOR" or CondorDaemon.is_called(started)
+        if not is_daemon or started == "condor_master":
+            return {}
+        own = defaults.FOR_NEGOTIATORS if started == NEGOTIATOR else {}
+        return {defaults.FAMILY_SESSION: "False", **own}
+
+    def built_in_probe(self) -> tuple[ErrandSpec, CheckSpec] | None:
+        probe = (defaults.NEGOTIATOR_PROBE, defaults.NEGOTIATOR_CHECKS)
+        return probe if self.started == NEGOTIATOR else None
+
+    @property
+    def asks_a_tool(self) -> bool:
+        return self.started == NEGOTIATOR
+
+    def state_place(self) -> StatePlace | None:
+        return _of_negotiator(self.spec, self.environ) if self.started == NEGOTIATOR else None
+
+    def own_users(self) -> list[str]:
+        return ["condor", self.environ.get("CONDOR_IDS", "").partition(".")[0]]
+
+    def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
+        given = [value for option, value in pairwise(argv) if option in {"-c", "-config"}]
+        return given[-1] if given else environ.get("CONDOR_CONFIG", "")
+
+    def usual_configurations(self) -> list[Path]:
+        return [*USUAL_CONFIGS, Path(self.argv[0]).parent.parent / "etc/condor_config"]
+
+    @property
+    def needs_warm_up(self) -> bool:
+        return self.started == NEGOTIATOR
+
+    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
+        return collectors.lacks_ads(me, members)
+
+    def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
+        because = f"the collector on {me.host} knows no slots or no idle jobs, and another does"
+        return collectors.could_match_instead(me, members), because
+
+    @staticmethod
+    async def check_machines(pool: PoolView, seconds: float) -> Findings:
+        return await machines.check_htcondor(pool, seconds)
+
+    @staticmethod
+    async def rival_at(ip: str, port: int, seconds: float) -> str:
+        return condor_had.RUNS if await condor_had.is_condor_daemon_at(ip, port, seconds) else ""
+
+
+def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> StatePlace | None:
+    command = _config_val_command(scheduler.argv)
+    if not command:
+        return None
+    # Old releases have only the second variable.
+    for variable, name in (("ACCOUNTANT_DATABASE_FILE", ""), ("SPOOL", "Accountantnew.log")):
+        try:
+            value = _output([*command, variable], environ, scheduler.user)
+        except (OSError, KeyError, ValueError, subprocess.TimeoutExpired):
+            return None
+        if value:
+            source = f"`condor_config_val -subsystem NEGOTIATOR {variable}`"
+            return StatePlace(Path(value, name), source) if is_path(value) else None
+    return None
+
+
+def _config_val_command(argv: Sequence[str]) -> list[str]:
+    """The tool of the negotiator's own installation, reading as the negotiator does; [] = none."""
+    sbin = Path(os.path.realpath(argv[0])).parent
+    tools = (directory / "condor_config_val" for directory in (sbin, sbin.parent / "bin"))
+    tool = next((tool for tool in tools if os.access(tool, os.X_OK)), None)
+    command = [str(tool), "-subsystem", "NEGOTIATOR"]
+    for option, value in pairwise(argv):
+        if option.startswith("-loc"):
+            command += ["-local-name", value]
+        elif option in {"-c", "-config"}:
+            command += ["-root-config", value]
+    return command if tool else []
+
+
+def _output(command: list[str], environ: Mapping[str, str], user: str) -> str:
+    """Run it with no more rights than the scheduler has; "" = it failed."""
+    rights: dict[str, Any] = {}
+    if user and os.geteuid() == 0:
+        account = pwd.getpwnam(user)
+        groups = os.getgrouplist(user, account.pw_gid)
+        rights = {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
+    done = subprocess.run(
+        command,
+        env=environ,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=ANSWER_SECONDS,
+        check=False,
+        **rights,
+    )
+    return "" if done.returncode else os.fsdecode(done.stdout).strip()

@@ -1,0 +1,94 @@
+"""Looks at this machine for the modules: runs a scheduler's tools, and checks disk and systemd."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config.errors import printable
+from hadelect.schedulers.recipe import SYSTEM_PATH
+from hadelect.schedulers.service import Obstacle, Severity
+
+MB = 1024 * 1024
+LEAST_ROOM, LEAST_FILES = 32 * MB, 200  # With less, the next few jobs fill the disk.
+WARN_FACTOR = 8  # A warning comes when this many times the least room is left.
+UNITS = Path("/etc/systemd/system")
+LONGEST_COMPLAINT = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Ran:
+    code: int | None  # None means that it did not end in time.
+    output: str = ""
+    complaint: str = ""  # This is its last line on stderr, or why it could not be run.
+
+
+def find_tool(name: str, beside: str = "") -> str | None:
+    """Prefer the tool from the same installation as the program `beside`."""
+    home = Path(beside).parent
+    own = f"{home}:{home.parent / 'bin'}:" if beside else ""
+    return shutil.which(name, path=f"{own}{os.environ.get('PATH', '')}:{SYSTEM_PATH}")
+
+
+def run_tool(
+    argv: Sequence[str], seconds: float, environ: Mapping[str, str] | None = None, given: str = ""
+) -> Ran:
+    try:
+        done = subprocess.run(
+            argv,
+            env=environ,
+            input=given,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=seconds,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        return Ran(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
+    except OSError as error:
+        return Ran(127, complaint=f"{argv[0]}: {error.strerror}")
+    last = done.stderr.strip().rpartition("\n")[2]
+    return Ran(done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT])
+
+
+def room_for(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
+    """A planned move needs room for the scheduler's last save, and for our copy of that save.
+
+    The blocks that are reserved for root do not count, because a scheduler has a user of its own.
+    """
+    disk = os.statvfs(state)
+    free, needed = disk.f_bavail * disk.f_frsize, LEAST_ROOM + 3 * bytes_to_save
+    has_limit = (
+        disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
+    )  # btrfs and CephFS have none.
+    files = disk.f_favail if has_limit else WARN_FACTOR * LEAST_FILES
+    if disk.f_flag & os.ST_RDONLY:
+        yield Obstacle(Severity.CANNOT_SAVE, f"the disk of {state} is read-only; see `dmesg`")
+        return
+    # The texts name the limit, so that they do not change with every write.
+    for factor, severity, what in (
+        (1, Severity.CANNOT_SAVE, "is full"),
+        (WARN_FACTOR, Severity.WARNING, "will soon be full"),
+    ):
+        if free < factor * needed or files < factor * LEAST_FILES:
+            left = f"{factor * needed // MB} MB or {factor * LEAST_FILES} files"
+            yield Obstacle(
+                severity, f"the disk of {state} {what}: less than {left} are free; make room"
+            )
+            return
+
+
+def own_unit(name: str) -> Iterator[Obstacle]:
+    """Find a unit of the scheduler that systemd would start at the next boot."""
+    unit = f"{name}.service"
+    is_masked = os.path.realpath(UNITS / unit) == os.devnull
+    wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))
+    if not is_masked and any((directory / unit).exists() for directory in wanting):
+        yield Obstacle(
+            Severity.NOT_READY,
+            f"{unit} is enabled, so a reboot would start a second scheduler;"
+            f" run `systemctl disable {name}; systemctl mask {name}`",
+        )

@@ -1,0 +1,125 @@
+"""What hadelect asks of a scheduler's module if HAD_SCHEDULER names it.
+
+| question | methods |
+|---|---|
+| Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
+| Are users served now? | `ask` |
+| How is the scheduler stopped? | `before_stop`, `after_stop` |
+| What must be repaired after an unplanned end, and what was lost? | `plan_start`, `after_repair` |
+
+Every method may block. The daemon calls it in a thread, and an error in it is only a warning.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import IntEnum
+
+from hadelect.config.model import Config
+from hadelect.core.messages import Facts
+from hadelect.core.vocabulary import Outcome
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """FAILED means that the scheduler does not answer. UNKNOWN means that the question failed for
+    another reason, so that a restart of the scheduler would not help.
+    """
+
+    outcome: Outcome
+    because: str = ""
+
+
+class Severity(IntEnum):
+    WARNING = 1  # Users are served, but that may end soon.
+    NOT_READY = 2  # The pool is degraded, but a move to this member does no harm.
+    UNABLE = 3  # Users would not be served here.
+    CANNOT_SAVE = 4  # The same, and a leader cannot even hand over its last changes.
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    severity: Severity
+    text: str  # It names the remedy.
+
+
+@dataclass(frozen=True, slots=True)
+class Counter:
+    """The id that the saved state gives to the next job."""
+
+    next_id: int
+    saved_at: float  # Seconds since 1970, by the file system.
+    all_saved_at: float = 0.0  # When it last saved all its files, as it does when it shuts down.
+
+
+@dataclass(frozen=True, slots=True)
+class LostJob:
+    """The texts come from the user's own environment, and are "" if they are unknown."""
+
+    id: int
+    user: str
+    directory: str
+    script: str  # This is the path of our copy.
+
+
+@dataclass(frozen=True, slots=True)
+class StartPlan:
+    """What must happen before the scheduler starts. To make a plan changes nothing in the state."""
+
+    next_id: int  # The first job gets this id. 0 means that it is unknown.
+    # The supervisor runs this command in the scheduler's process tree, just before the scheduler.
+    repair: tuple[str, ...] = ()
+    void: tuple[int, int] | None = None  # The first and the last id that are skipped.
+    lost: tuple[LostJob, ...] = ()
+    warning: str = ""
+
+
+class Service(ABC):
+    """A scheduler as its users see it, from one member."""
+
+    def __init__(self, config: Callable[[], Config]) -> None:
+        """`config` returns the configuration in force, which a reload may change."""
+        self._config = config
+
+    @abstractmethod
+    def ask(self, *, leads: bool) -> Answer:
+        """Ask the scheduler as a user would."""
+
+    @abstractmethod
+    def obstacles(self, *, in_doubt: bool) -> list[Obstacle]:
+        """Look at this machine. Costly checks run only `in_doubt`: no recent answer proves them."""
+
+    @abstractmethod
+    def facts(self, *, leads: bool) -> Facts:
+        """Return what must fit between a standby and the leader. Leave out what cannot be read."""
+
+    @abstractmethod
+    def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
+        """Return why a member with the facts `own` would harm the leader's jobs, or ""."""
+
+    @abstractmethod
+    def before_stop(self) -> None:
+        """Prepare a planned stop."""
+
+    @abstractmethod
+    def after_stop(self) -> None:
+        """Take back what `before_stop` did. This is also called if that was not called."""
+
+    @abstractmethod
+    def counter(self) -> Counter | None:
+        """Return None if there is no state, or if its format is unknown."""
+
+    @abstractmethod
+    def later_id(self, one: int, other: int) -> int:
+        """Return the id that is given later. Only this method must not block.
+
+        Ids begin again after the highest one.
+        """
+
+    @abstractmethod
+    def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        """Plan a start. The pool knows that all ids before `given` were used; 0 means none."""
+
+    @abstractmethod
+    def after_repair(self) -> str:
+        """Clean up when the scheduler has served for a while. Return what failed, or ""."""

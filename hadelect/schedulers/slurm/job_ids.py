@@ -1,0 +1,155 @@
+"""Keeps Slurm from giving a job id twice, and finds the jobs that an unplanned end has lost.
+
+slurmctld answers `sbatch` up to 5 s before it saves job_state, whose header has the next job id.
+
+1. Before a start that may lack the last jobs, that id is raised above all that may have been given.
+2. At most MaxJobCount jobs exist at one time, and each exists for at least MinJobAge. That limits
+   how many ids slurmctld can give in the seconds that nobody knows of. Array tasks count as jobs.
+3. slurmctld writes a job's directory before it answers, and deletes unknown ones when it starts.
+   So a new directory with an id that job_state has not reached belongs to a lost job.
+"""
+
+import contextlib
+import itertools
+import math
+import os
+import shutil
+import sys
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self, TypeVar
+
+from hadelect.schedulers.service import Counter, LostJob, StartPlan
+from hadelect.schedulers.slurm import repair
+from hadelect.schedulers.slurm.conf import number_in
+
+T = TypeVar("T")
+UNKNOWN_SECONDS = 30  # Slurm's 5 s, and the time until the other members hear of a save.
+MOST_NAMED = 500  # The history has room for this many lost jobs.
+KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
+NAMING_SECONDS = (
+    5.0  # On a slow disk, the search for lost jobs must not delay the start for longer.
+)
+CLOCKS_APART = 300  # munge allows no more between two machines.
+
+
+@dataclass(frozen=True, slots=True)
+class IdRange:
+    """Ids run from FirstJobId to below MaxJobId, and then begin again."""
+
+    first: int
+    size: int
+    margin: int
+
+    @classmethod
+    def of(cls, settings: Mapping[str, str]) -> Self:
+        first = number_in(settings, "firstjobid", 1)
+        size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
+        age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
+        turnovers = math.ceil(UNKNOWN_SECONDS / age) if age else 1
+        margin = number_in(settings, "maxjobcount", 10_000) * turnovers
+        return cls(first, size, min(margin, size // 4))
+
+    def steps(self, start: int, end: int) -> int:
+        return (end - start) % self.size
+
+    def later(self, one: int, other: int) -> int:
+        """An id that is not in the range is from before a change of FirstJobId or MaxJobId."""
+        is_ahead = 0 <= other - self.first <= self.size and self.steps(one, other) < self.size // 2
+        return other if is_ahead else one
+
+    def plus(self, start: int, steps: int) -> int:
+        return self.first + (start - self.first + steps) % self.size
+
+
+def counter_in(path: Path) -> Counter | None:
+    """Return None if the format is unknown. Raises OSError."""
+    with path.open("rb") as file:
+        next_id = repair.next_id_in(file.read(repair.HEADER.size))
+        return None if next_id is None else Counter(next_id, os.fstat(file.fileno()).st_mtime)
+
+
+@dataclass(frozen=True, slots=True)
+class Planner:
+    state: Path  # StateSaveLocation.
+    ids: IdRange
+    copies: Path  # The scripts of lost jobs are copied to this directory.
+
+    def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        """See `Service.plan_start`. Raises OSError."""
+        unfinished = repair.unfinished_saves(self.state)
+        path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
+        finish = self._command(0, 0) if unfinished else ()
+        counter = counter_in(path) if path.exists() else None
+        if counter is None:
+            return StartPlan(given, finish, warning=self._warning(path, given, is_unplanned))
+        saved = max(counter.next_id, self.ids.first)
+        used = self.ids.later(saved, given)
+        has_given = (self.state / f"hash.{saved % 10}/job.{saved}").exists()
+        if used == saved and not (is_unplanned or has_given):
+            return StartPlan(saved, finish)
+        deadline, jobs = time.monotonic() + NAMING_SECONDS, dict[int, Path]()
+        with contextlib.suppress(OSError):  # The margin covers the jobs that are not found.
+            found = self._jobs_after(counter, self.ids.steps(saved, used) + self.ids.margin)
+            jobs.update(_until(deadline, found))
+        for number in jobs:
+            used = self.ids.later(used, self.ids.plus(number, 1))
+        new = self.ids.plus(used, self.ids.margin)
+        void = (saved, self.ids.plus(new, -1))
+        return StartPlan(new, self._command(counter.next_id, new), void, self._save(jobs, deadline))
+
+    def _warning(self, path: Path, given: int, is_unplanned: bool) -> str:
+        if not path.exists():
+            remedy = f"set FirstJobId={given} or higher"
+            return f"{path} is missing, so job ids are given again; {remedy}" if given else ""
+        risk = "job ids of the last seconds may be given again; upgrade hadelect"
+        return f"the format of {path} is unknown, so {risk}" if is_unplanned else ""
+
+    def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
+        python = (sys.executable, "-I", "-S", repair.__file__)
+        return (*python, str(self.state), str(old_id), str(new_id))
+
+    def _jobs_after(self, counter: Counter, count: int) -> Iterator[tuple[int, Path]]:
+        """After the ids have begun again, an old job may have such an id. Its directory is old."""
+        for bucket in self.state.glob("hash.?"):
+            for name in os.listdir(bucket):  # noqa: PTH208 - There may be 100,000 of them.
+                digits = name.removeprefix("job.")
+                is_ahead = (
+                    digits.isdecimal() and self.ids.steps(counter.next_id, int(digits)) < count
+                )
+                if is_ahead and (bucket / name).stat().st_mtime > counter.saved_at - CLOCKS_APART:
+                    yield int(digits), bucket / name
+
+    def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
+        """A full disk costs the copies of the scripts, and nothing else."""
+        with contextlib.suppress(OSError):
+            self.copies.mkdir(mode=0o700, exist_ok=True)
+            for old in self.copies.iterdir():
+                if old.stat().st_mtime < time.time() - KEPT_SECONDS:
+                    old.unlink()
+        named = _until(deadline, sorted(jobs)[:MOST_NAMED])
+        return tuple([self._lost_job(number, jobs[number]) for number in named])
+
+    def _lost_job(self, number: int, directory: Path) -> LostJob:
+        environ, script = _environment_in(directory), ""
+        with contextlib.suppress(OSError):
+            copy = self.copies / f"{number}.sh"
+            script = str(shutil.copyfile(directory / "script", copy, follow_symlinks=False))
+        user = environ.get("USER") or environ.get("LOGNAME", "")
+        return LostJob(number, user, environ.get("SLURM_SUBMIT_DIR", ""), script)
+
+
+def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
+    return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
+
+
+def _environment_in(directory: Path) -> dict[str, str]:
+    """The file has the number of variables in four bytes, and then each one with a zero byte."""
+    try:
+        entries = (directory / "environment").read_bytes()[4:].split(b"\0")
+    except OSError:
+        return {}
+    pairs = (entry.decode(errors="replace").partition("=") for entry in entries)
+    return {name: value for name, _, value in pairs}

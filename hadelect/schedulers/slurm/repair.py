@@ -1,0 +1,55 @@
+"""Repairs StateSaveLocation just before slurmctld starts: `repair.py DIRECTORY OLD_ID NEW_ID`.
+
+The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
+replication takes its writes for those of slurmctld. It imports nothing of hadelect, to start fast.
+"""
+
+import os
+import struct
+import sys
+from pathlib import Path
+
+JOB_STATE = "job_state"
+MAGIC = b"\0\0\0\x11PROTOCOL_VERSION\0"
+HEADER = struct.Struct(f">{len(MAGIC)}sHQI")  # Magic, protocol, time of the save, next job id.
+NEXT_ID = struct.Struct(">I")
+KNOWN_PROTOCOLS = range(38, 44)  # The high byte: Slurm 22.05 to 25.05.
+
+
+def unfinished_saves(state: Path) -> dict[Path, Path]:
+    """Return each missing file, with the new one that should have taken its place.
+
+    slurmctld writes job_state.new, links job_state to job_state.old, deletes it, and links the new
+    file in its place. After a crash just before that last step, Slurm 25.05 starts without jobs.
+    """
+    found = {new.with_suffix(""): new for new in state.glob("*.new") if new.stat().st_size}
+    return {
+        file: new
+        for file, new in found.items()
+        if not file.exists() and file.with_name(f"{file.name}.old").exists()
+    }
+
+
+def next_id_in(header: bytes) -> int | None:
+    """Return None if this release does not know the format."""
+    if len(header) < HEADER.size:
+        return None
+    magic, protocol, _, next_id = HEADER.unpack_from(header)
+    return int(next_id) if magic == MAGIC and protocol >> 8 in KNOWN_PROTOCOLS else None
+
+
+def repair(state: Path, old_id: int, new_id: int) -> None:
+    for file, new in unfinished_saves(state).items():
+        sys.stdout.write(f"slurmctld was interrupted while it saved {file}: taking {new}\n")
+        new.rename(file)
+    if old_id == new_id:
+        return
+    with (state / JOB_STATE).open("r+b", buffering=0) as jobs:
+        if next_id_in(jobs.read(HEADER.size)) != old_id:
+            sys.exit(f"{jobs.name} has changed since the plan, so no job ids are skipped")
+        os.pwrite(jobs.fileno(), NEXT_ID.pack(new_id), HEADER.size - NEXT_ID.size)
+        os.fsync(jobs.fileno())
+
+
+if __name__ == "__main__":
+    repair(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

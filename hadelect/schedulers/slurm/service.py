@@ -1,0 +1,276 @@
+"""Slurm as its users see it. docs/admin/slurm.md says the same for administrators."""
+
+import contextlib
+import hashlib
+import os
+import re
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Facts
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
+from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
+from hadelect.schedulers.slurm.conf import DEFAULT_STATE, SlurmConf, number_in
+from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
+from hadelect.schedulers.slurm.program import Slurmctld
+from hadelect.schedulers.slurm.repair import JOB_STATE
+
+TOOL_SECONDS = 5.0
+SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
+LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
+RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
+NOT_INSTALLED = "none"
+RELEASE = "release"  # This fact is not the name of a file.
+# A Slurm command says one of these if slurmctld refuses the connection, or is silent.
+NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
+# A node in one of these states is not touched. The flags are in `sinfo -O StateComplete`.
+LEFT_ALONE = re.compile(r"drain|down|fail|reboot|power|not_responding|maint")
+REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
+NODES_AT_ONCE = 500
+
+
+class SlurmService(Service):
+    def __init__(self, config: Callable[[], Config]) -> None:
+        super().__init__(config)
+        self._conf: SlurmConf | None = None
+        self._answered_with: SlurmConf | None = None
+        self._release = ((0, 0), "")  # The program's inode and time, and its release.
+        self._gate = threading.Lock()
+        self._may_refuse = True  # An earlier daemon may have left the rule.
+
+    # --- slurm.conf and Slurm's tools ---
+
+    @property
+    def _program(self) -> Slurmctld:
+        config = self._config()
+        argv = config.witnessed_argv or config.controllee.argv or ("slurmctld",)
+        return Slurmctld(replace(config.controllee, argv=argv))
+
+    def _conf_path(self) -> Path:
+        places = self._program.configurations()
+        return next(filter(Path.exists, places), places[0])
+
+    def _read_conf(self) -> SlurmConf:
+        """Read slurm.conf again if it has changed. Raises OSError, ValueError."""
+        path, conf = self._conf_path(), self._conf
+        if conf is None or conf.path != path or conf.has_changed():
+            conf = self._conf = SlurmConf(path)
+        return conf
+
+    def _last_conf(self) -> SlurmConf | None:
+        """Return the last slurm.conf that could be read."""
+        try:
+            return self._read_conf()
+        except (OSError, ValueError):
+            return self._conf
+
+    def _state(self, conf: SlurmConf) -> Path:
+        return Path(conf.values.get("statesavelocation", DEFAULT_STATE))
+
+    def _run(
+        self, tool: str, *words: str, seconds: float = TOOL_SECONDS, leads: bool = True
+    ) -> Ran:
+        """The leader goes by the file of its slurmctld. The others go by that of their users.
+
+        The two differ if the head nodes have no common address.
+        """
+        program = self._program
+        environ = {
+            name: value
+            for name, value in program.environ.items()
+            if not name.startswith(("SQUEUE_", "SINFO_"))
+        }
+        if leads:
+            environ["SLURM_CONF"] = str(self._conf_path())
+        return run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, environ)
+
+    # --- Are users served? ---
+
+    def ask(self, *, leads: bool) -> Answer:
+        """`scontrol ping` would pass on a slurmctld whose jobs are locked for ever."""
+        conf, check = self._last_conf(), self._config().check
+        patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
+        seconds = check.timeout if check.is_tuned else max(check.timeout, patience)
+        ran = self._run("squeue", "--noheader", "--me", "--format=%i", seconds=seconds, leads=leads)
+        if ran.code == 0:
+            self._answered_with = conf
+            return Answer(Outcome.DONE)
+        because = f"`squeue`: {ran.complaint or f'exit code {ran.code}'}"
+        if ran.code is not None and not NO_ANSWER.search(ran.complaint):
+            return Answer(Outcome.UNKNOWN, because)
+        if munge := next(self._munge(conf), None):
+            return Answer(Outcome.UNKNOWN, munge.text)
+        known = self._answered_with
+        if conf and known and conf.address_lines() != known.address_lines():
+            return Answer(Outcome.UNKNOWN, f"{because}; {conf.path} names another host or port now")
+        return Answer(Outcome.FAILED, because)
+
+    # --- Could this member serve? ---
+
+    def obstacles(self, *, in_doubt: bool) -> list[Obstacle]:
+        found = list(own_unit("slurmctld"))
+        if self._config().witness:
+            return found
+        conf = self._last_conf()
+        if conf is not None and (state := self._state(conf)).is_dir():
+            saved = sum(one.stat().st_size for one in state.glob("*_state"))
+            found += room_for(state, saved)
+        return [*found, *(self._munge(conf) if in_doubt else ())]
+
+    def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
+        values, tool = conf.values if conf else {}, find_tool("munge", self._program.argv[0])
+        if tool is None or "munge" not in values.get("authtype", "munge"):
+            return
+        socket = re.search(r"socket=([^,]+)", values.get("authinfo", ""))
+        ran = run_tool(
+            (tool, "--no-input", *(["--socket", socket[1]] if socket else [])), TOOL_SECONDS
+        )
+        if ran.code != 0:
+            remedy = "see `systemctl status munge`"
+            yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
+
+    def facts(self, *, leads: bool) -> Facts:
+        """An upgrade under a running slurmctld does not change the format that it writes."""
+        conf = self._last_conf() if leads else self._conf_or_none()
+        if not (leads and self._release[1]):
+            self._read_release()
+        release = ((RELEASE, self._release[1]),) if self._release[1] else ()
+        return (*release, *(conf.digests if conf else ()))
+
+    def _conf_or_none(self) -> SlurmConf | None:
+        try:
+            return self._read_conf()
+        except (OSError, ValueError):
+            return None
+
+    def _read_release(self) -> None:
+        """Ask the `squeue` beside slurmctld: `slurmctld -V` would look like a second one."""
+        try:
+            found = Path(self._program.argv[0]).stat()
+        except OSError:
+            self._release = ((0, 0), NOT_INSTALLED)
+            return
+        if (identity := (found.st_ino, found.st_ctime_ns)) != self._release[0]:
+            named = re.search(r"\d\d\.\d\d", self._run("squeue", "--version").output)
+            self._release = (identity, named[0]) if named else ((0, 0), "")
+
+    def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
+        ours, theirs = dict(own), dict(leaders)
+        our_release, their_release = ours.pop(RELEASE, ""), theirs.pop(RELEASE, "")
+        if our_release == NOT_INSTALLED:
+            return f"{self._program.argv[0]} is missing; install the Slurm of {leader}"
+        if our_release and their_release[:1].isdigit() and not can_read(our_release, their_release):
+            return (
+                f"its Slurm {our_release} cannot read the state that Slurm {their_release} writes"
+                f" on {leader}; install that release"
+            )
+        if theirs and not ours:
+            return f"{self._conf_path()} or an included file cannot be read; copy it from {leader}"
+        differing = [name for name in {**theirs, **ours} if ours.get(name) != theirs.get(name)]
+        if theirs and differing:
+            return (
+                f"its {', '.join(differing)} differs from that of {leader}, and a move could end"
+                " running jobs; give all head nodes the same files"
+            )
+        return ""
+
+    # --- A planned stop ---
+
+    def before_stop(self) -> None:
+        """While slurmctld shuts down it accepts connections, and then resets them. Such an `sbatch`
+        fails. One that is refused tries again.
+        """
+        address, nft = self._config().service_address, find_tool("nft")
+        if address is None or nft is None:
+            return
+        ip, table = address.interface.ip, self._table()
+        destination = f"{'ip6' if ip.version == 6 else 'ip'} daddr {ip}"
+        rules = (
+            f"add table {table}",
+            f"add chain {table} input {{ type filter hook input priority 0; }}",
+            f"add rule {table} input {destination} {REFUSE}",
+        )
+        with self._gate:
+            self._may_refuse = True
+            run_tool((nft, "-f", "-"), TOOL_SECONDS, given="\n".join(rules) + "\n")
+        time.sleep(SETTLE_SECONDS)
+
+    def after_stop(self) -> None:
+        with self._gate:
+            nft = find_tool("nft") if self._may_refuse and self._config().service_address else None
+            if nft is not None:
+                ran = run_tool((nft, f"delete table {self._table()}"), TOOL_SECONDS)
+                self._may_refuse = ran.code is None
+
+    def _table(self) -> str:
+        """Two pools on one machine have two tables."""
+        return f"inet hadelect_{hashlib.sha256(os.fsencode(self._config().pool)).hexdigest()[:8]}"
+
+    # --- After an unplanned end ---
+
+    def counter(self) -> Counter | None:
+        conf = self._last_conf()
+        if conf is None:
+            return None
+        try:
+            counter = counter_in(self._state(conf) / JOB_STATE)
+        except OSError:  # It is missing for a moment during each save.
+            return None
+        if counter is None:
+            return None
+        all_saved_at = 0.0
+        with contextlib.suppress(OSError):
+            all_saved_at = min(counter.saved_at, (self._state(conf) / RARELY_SAVED).stat().st_mtime)
+        next_id = max(counter.next_id, IdRange.of(conf.values).first)
+        return Counter(next_id, counter.saved_at, all_saved_at)
+
+    def later_id(self, one: int, other: int) -> int:
+        return IdRange.of(self._conf.values if self._conf else {}).later(one, other)
+
+    def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        self._release = ((0, 0), "")  # `facts` reads the release of the program that starts now.
+        conf = self._last_conf()
+        if conf is None:
+            return StartPlan(given)  # slurmctld will say what is wrong with the file.
+        planner = Planner(
+            self._state(conf), IdRange.of(conf.values), self._config().state_dir / LOST_JOBS
+        )
+        return planner.plan(given, is_unplanned=is_unplanned)
+
+    def after_repair(self) -> str:
+        """Have the busy nodes report their jobs again.
+
+        A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that it is
+        missing when the nodes register after its start, and asks again only after half an hour.
+        UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask it at once.
+        """
+        listed = self._run(
+            "sinfo",
+            "--noheader",
+            "--Node",
+            "--all",
+            "--states=alloc,mix,comp",
+            "--Format=NodeList:300,StateComplete:200",
+        )
+        rows = (line.split() for line in listed.output.splitlines())
+        nodes = sorted({row[0] for row in rows if len(row) == 2 and not LEFT_ALONE.search(row[1])})
+        runs = [listed]
+        for start in range(0, len(nodes), NODES_AT_ONCE):
+            names = ",".join(nodes[start : start + NODES_AT_ONCE])
+            runs.append(self._run("scontrol", "update", f"NodeName={names}", "State=UNDRAIN"))
+        failed = next((ran for ran in runs if ran.code != 0), None)
+        return f"jobs that have ended may stay RUNNING: {failed.complaint}" if failed else ""
+
+
+def can_read(reader: str, writer: str) -> bool:
+    """Slurm reads the state of its own release, of the two before, and since 24.11 of a third.
+
+    Two releases are at most 18 months apart, and so are three since then.
+    """
+    ours, theirs = (12 * int(release[:2]) + int(release[3:]) for release in (reader, writer))
+    return 0 <= ours - theirs <= (21 if reader >= "24.11" else 18)

@@ -1,0 +1,78 @@
+"""Set-ups in which the scheduler's own configuration does not fit STATE_FILE.
+
+The faults of the paths themselves are in config/state_faults.py. Each text has its remedy.
+"""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from hadelect.config.model import ControlleeSpec
+from hadelect.config.state_faults import is_same
+from hadelect.schedulers.table import program_of
+
+# Many programs keep files in these directories, and each machine needs its own.
+SYSTEM_DIRECTORIES = (
+    "/etc",
+    "/home",
+    "/run",
+    "/tmp",  # noqa: S108 - No file is made there.
+    "/usr/local",
+    "/var/cache",
+    "/var/lib",
+    "/var/log",
+    "/var/spool",
+    "/var/tmp",  # noqa: S108 - No file is made there.
+)
+
+
+def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """Yield the settings with which the scheduler would start on something else than the state."""
+    if option := program_of(scheduler).discarding_option():
+        yield (
+            f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
+            " start; take that option out, and run `hadelect reload`"
+        )
+    yield from other_place(scheduler, roots)
+
+
+def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """The scheduler keeps its state outside STATE_FILE."""
+    place = program_of(scheduler).state_place()
+    if place is None:
+        return
+    real = Path(os.path.realpath(place.path))
+    if not any(is_same(path, root) for path in (real, *real.parents) for root in roots):
+        yield (
+            f"STATE_FILE does not contain {real}, where {scheduler.name} keeps its state"
+            f" ({place.source}), so that is not replicated; put it into STATE_FILE on all members,"
+            " and restart the replication daemons"
+        )
+
+
+def crowded_state(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+    """Yield a warning for each root that is not the scheduler's alone.
+
+    `check config` does not fail for this, because replication works. It copies too much.
+    """
+    place = program_of(scheduler).state_place()
+    for text in files_of_others(roots, place.neighbours if place else {}):
+        yield (
+            f"STATE_FILE: {text}; stop the pool, move the state to a directory of its own, and name"
+            " that directory in STATE_FILE and in the scheduler's configuration"
+        )
+
+
+def files_of_others(roots: Sequence[Path], neighbours: Mapping[Path, str]) -> Iterator[str]:
+    """Yield one sentence for each root that also holds the files of other programs."""
+    places = {Path(name): "files of other programs" for name in SYSTEM_DIRECTORIES}
+    places |= {place: what for place, what in neighbours.items() if place not in places}
+    for root in roots:
+        if held := [what for place, what in places.items() if _contains(root, place)]:
+            yield f"{root} also holds {held[0]}, which replication would replace on every standby"
+
+
+def _contains(root: Path, place: Path) -> bool:
+    """Return whether `place` is at or below `root`, as it is written or after following links."""
+    real = Path(os.path.realpath(place))
+    return place.is_relative_to(root) or real.is_relative_to(os.path.realpath(root))

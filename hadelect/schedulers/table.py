@@ -1,0 +1,119 @@
+"""The schedulers that hadelect knows. No other file imports their modules."""
+
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from hadelect.config.model import Config, ControlleeSpec, PoolView
+from hadelect.config.values import Settings
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import CommandKind
+from hadelect.schedulers import htcondor, slurm, torque
+from hadelect.schedulers.interface import Advertiser, Findings, Module, Program
+from hadelect.schedulers.recipe import Recipe, SetupError
+from hadelect.schedulers.service import Service
+
+MODULES = (htcondor.MODULE, slurm.MODULE, torque.MODULE)
+NAMES = ", ".join(module.name for module in MODULES)
+
+
+def module_named(name: str) -> Module | None:
+    return next((module for module in MODULES if module.name == name.lower()), None)
+
+
+def module_of(path: str) -> Module | None:
+    """Return the module that knows this program, or its wrapper."""
+    name = Path(path).name
+    known = (one for one in MODULES if one.program.is_called(name) or one.program.wrapper == name)
+    return next(known, None) if name else None
+
+
+def program_of(spec: ControlleeSpec) -> Program:
+    """Nothing is known of a program behind another wrapper, or behind another manager."""
+    module = module_of(spec.argv[0]) if spec.argv else None
+    return module.program(spec) if module else Program(spec)
+
+
+def default_environment(spec: ControlleeSpec) -> dict[str, str]:
+    """Return the variables that the scheduler gets unless the administrator has set them."""
+    found = (module.program.default_environment(spec) for module in MODULES)
+    return next(filter(None, found), {})
+
+
+def with_built_in_probe(config: Config) -> Config:
+    """Add the program's own probe, if it has one and <X>_CHECK is not set."""
+    key, built_in = CommandKind.CHECK.value, program_of(config.controllee).built_in_probe()
+    if built_in is None or key in dict(config.errands):
+        return config
+    probe, check = built_in
+    return replace(config, errands=(*config.errands, (key, probe)), check=check)
+
+
+def advertisers() -> list[Advertiser]:
+    """An advertiser does nothing on a machine without its scheduler's tools."""
+    return [module.advertiser() for module in MODULES if module.advertiser]
+
+
+def service_of(config: Callable[[], Config]) -> Service | None:
+    """Return None if HAD_SCHEDULER is not set."""
+    module = module_named(config().scheduler)
+    return module.service(config) if module and module.service else None
+
+
+def wrong_module(config: Config) -> Iterator[str]:
+    """Yield why HAD_SCHEDULER cannot work. A witness need not know the scheduler's program."""
+    module, argv = module_named(config.scheduler), config.controllee.argv
+    if config.scheduler and (module is None or module.service is None):
+        known = " or ".join(one.name for one in MODULES if one.service)
+        yield f"HAD_SCHEDULER: {config.scheduler} is not known; write {known}, or remove the line"
+    elif module and not config.witness and module is not module_of(next(iter(argv), "")):
+        yield (
+            f"HAD_SCHEDULER: with {module.name}, hadelect must start {module.started} itself; set"
+            f" {config.controllee.name} to the full path of that program, or remove the line"
+        )
+
+
+def advice_on(config: Config) -> Iterator[str]:
+    """Yield what is allowed, but could be better."""
+    yield from program_of(config.controllee).advice()
+    module = module_of(next(iter(config.controllee.argv), ""))
+    if module and module.service and not config.scheduler:
+        yield (
+            f"with HAD_SCHEDULER = {module.name}, `status` is OK only while users are served, and"
+            f" no job id is given twice: docs/admin/{module.name}.md"
+        )
+
+
+def recipe_named(text: str) -> Recipe:
+    """`text` is the name of a module, or a program with its arguments. Raises SetupError."""
+    program, _, arguments = text.strip().partition(" ")
+    if module := module_named(program):
+        return module.recipe()
+    if not program.startswith("/"):
+        raise SetupError(f"{text} is no scheduler: name {NAMES}, or a program's full path")
+    if not (Path(program).is_file() and os.access(program, os.X_OK)):
+        raise SetupError(f"{program} is no program; correct the path")
+    return Recipe(program, arguments.strip())
+
+
+def recipe_in(settings: Settings) -> Recipe:
+    """Return the recipe of the program that this configuration runs. Raises SetupError."""
+    program = settings.text(settings.controllee)
+    module = next((one for one in MODULES if one.started == Path(program).name), None)
+    return module.recipe() if module else Recipe(program)
+
+
+async def check_machines(pool: PoolView, seconds: float) -> Findings:
+    """A client does not know the pool's program, so each module looks whether it is its own."""
+    for module in MODULES:
+        if (found := await module.program.check_machines(pool, seconds)) != Findings():
+            return found
+    return Findings()
+
+
+async def rival_at(ip: str, port: int, seconds: float) -> str:
+    """Return a warning if a scheduler's own failover answers at this member's port, or ""."""
+    for module in MODULES:
+        if warning := await module.program.rival_at(ip, port, seconds):
+            return warning
+    return ""

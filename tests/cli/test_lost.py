@@ -1,0 +1,24 @@
+"""`hadelect lost` reads the events of the members' histories."""
+
+from hadelect.cli.lost import lines_of, losses_in
+from hadelect.core.log_events import Kind, logged
+
+
+def entry(member, kind, **fields):
+    return {"time": "T", "member": member, "event": logged(kind, **fields).as_dict()}
+
+
+def test_each_job_stands_below_the_start_that_lost_it():
+    job = {"job": 7, "user": "alice", "directory": "", "script": "/lost-jobs/7.sh"}
+    entries = [
+        entry("cm1", Kind.JOB_LOST, **job),  # The line before it was rotated away.
+        entry("cm1", Kind.IDS_VOID, first=5, last=10_007, jobs=1),
+        entry("cm2", Kind.IDS_VOID, first=10_008, last=20_007, jobs=0),
+        entry("cm1", Kind.JOB_LOST, **job),
+        entry("cm1", Kind.STARTS),
+    ]
+    assert [line for loss in losses_in(entries) for line in lines_of(loss)] == [
+        "T  cm1  job ids 5 to 10007 are void; 1 lost job known",
+        "  job 7  user alice  directory unknown  script /lost-jobs/7.sh on cm1",
+        "T  cm2  job ids 10008 to 20007 are void; 0 lost jobs known",
+    ]

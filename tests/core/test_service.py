@@ -1,0 +1,80 @@
+"""What the election does with the findings of a scheduler's module."""
+
+import pytest
+
+from hadelect.core.effects import Answer, EndRun
+from hadelect.core.events import (
+    ControlleeChanged,
+    Handover,
+    MakeWay,
+    ReplicaChanged,
+    SchedulerStuck,
+    ServiceChanged,
+    ServiceLogged,
+)
+from hadelect.core.log_events import Kind, logged
+from hadelect.core.messages import Alive, JobIds, ServiceReport
+from hadelect.core.queries import standing_of
+from hadelect.core.text import happening
+from hadelect.core.vocabulary import ControlleeState, Term
+from tests.core import test_replica_gate as gate
+from tests.core.member import B, Member, leader_of, of, reasons, rules_of, sent
+
+STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
+
+
+def running():
+    leader = leader_of(rules_of(), B)
+    leader.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=7))
+    return leader
+
+
+def test_a_leader_tells_new_job_ids_at_once():
+    leader, report = running(), ServiceReport(ids=JobIds(1, 10_000))
+    assert [
+        alive.standing.service for alive in sent(leader.feed(ServiceChanged(report)), Alive, B)
+    ] == [report]
+    assert not sent(leader.feed(ServiceChanged(ServiceReport("no munge", ids=report.ids))), Alive)
+
+
+def test_its_faults_degrade_the_pool():
+    member = Member(rules_of())
+    member.feed(ServiceChanged(ServiceReport(faults=("users are not served",))))
+    assert standing_of(member.rules, member.state, member.now).faults == ("users are not served",)
+
+
+def test_the_module_writes_into_the_history():
+    event = ServiceLogged(logged(Kind.SERVES, scheduler="SLURMCTLD"))
+    assert reasons(running().feed(event)) == "SLURMCTLD answers its users"
+
+
+def test_a_stuck_scheduler_is_ended_once():
+    leader = running()
+    assert not of(leader.feed(SchedulerStuck(Term(1), "of an earlier term")), EndRun)
+    assert [end.because for end in of(leader.feed(STUCK), EndRun)] == [
+        f"NEGOTIATOR hangs: {STUCK.because}"
+    ]
+    assert not of(leader.feed(STUCK), EndRun)
+
+
+def test_a_planned_stop_is_not_disturbed():
+    leader = running()
+    leader.feed(Handover(1, B, "kernel"))
+    assert not of(leader.feed(STUCK), EndRun)
+
+
+@pytest.mark.parametrize("cannot_save", [False, True])
+def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
+    leader = gate.running(gate.copy_of(5), said=gate.copy_of(5))
+    leader.feed(ReplicaChanged(gate.copy_of(5, problem="No space left on device")))
+    refusals = of(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
+    assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
+
+
+def test_each_event_has_its_words():
+    events = (STUCK, ServiceChanged(ServiceReport("no munge")), ServiceLogged(logged(Kind.STARTS)))
+    assert [happening(event).rpartition(": ")[2] for event in events] == [
+        STUCK.because,
+        "no munge",
+        "starts",
+    ]

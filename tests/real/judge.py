@@ -1,0 +1,217 @@
+"""Judges a Slurm pool from outside, while a story runs. It asks as a user, all the time.
+
+It keeps a ledger of the jobs that `sbatch` has acknowledged, and fails the story if:
+
+1. two schedulers ran, or a job id was given twice;
+2. an acknowledged job is gone, and `hadelect lost` does not say so, or only planned moves followed;
+3. users were not served for 90 s, and `status` said OK;
+4. `status` is not OK two minutes after the fault was removed, although its advice was typed;
+5. a time in `history --moves` is clearly shorter than the time without a scheduler that we saw.
+"""
+
+import contextlib
+import itertools
+import json
+import re
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from tests.real.machines import Machine
+from tests.real.slurm import Cluster
+from tests.real.watch import LOOK_SECONDS, repeated
+
+SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
+JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
+GHOST_SECONDS = 120
+# An administrator types these at once. All other advice needs a decision.
+SIMPLE_ADVICE = re.compile(r"`(hadelect (?:retry|undrain|resume|restart)[^`]*)`")
+ALARM = re.compile(r"^degraded: ([^:]+):\d+: .*`(hadelect state forget [^`]*)`", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Job:
+    name: str
+    id: int
+    asked_at: float
+    at: float  # When it was acknowledged.
+
+
+@dataclass(frozen=True)
+class Outage:
+    """What one fault has cost the users."""
+
+    unserved: float  # The longest time between two acknowledged jobs.
+    lost: Sequence[Job]
+    failed: int  # Calls of sbatch.
+
+    def __str__(self) -> str:
+        lost = len(self.lost)
+        return f"{self.unserved:.1f} s unserved, {lost} jobs lost, {self.failed} calls failed"
+
+
+class Judge:
+    def __init__(self, cluster: Cluster, *, runs_jobs: bool = False) -> None:
+        """Without `runs_jobs` all jobs are held, so that a story can compare the queue."""
+        self.cluster, self._login, self._runs_jobs = cluster, cluster.login, runs_jobs
+        self.jobs: list[Job] = []
+        self.errors: list[str] = []  # What the calls of sbatch said that failed.
+        self._served_at = time.time()
+        self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
+        self._excused: set[str] = set()  # These jobs are lost, and hadelect has said so.
+        self._false_calm: list[str] = []
+        self._gaps: list[tuple[float, float]] = []  # No scheduler ran, and then one elsewhere.
+        self._seen: Machine | None = None
+        self._none: list[float] = []  # The first and the last look since then that found none.
+
+    @contextlib.contextmanager
+    def watching(self, *, submits: bool = True) -> Iterator[None]:
+        """If it `submits` nothing, the judge only reads the queue."""
+        user = repeated(self.submit, 0.2) if submits else repeated(self._ask, 1)
+        with user, repeated(self._look, LOOK_SECONDS), repeated(self._read_status, 10):
+            yield
+
+    # --- All the time ---
+
+    def submit(self) -> bool:
+        """Return whether the job was acknowledged."""
+        number, asked_at = next(self.cluster.numbers), time.time()
+        runs = self._runs_jobs and number % 5 == 0
+        name, hold = f"judged{number}", "" if runs else "--hold"
+        script = f"sleep {JOB_SECONDS * runs}; touch /shared/ran-{name}"
+        done = self._login.tried(
+            f"sbatch --parsable {hold} -o /dev/null -J {name} --wrap '{script}'"
+        )
+        if done.returncode:
+            self.errors.append(done.stdout.strip())
+            return False
+        self._served_at = time.time()
+        self.jobs.append(Job(name, int(done.stdout.split()[-1]), asked_at, self._served_at))
+        self.cluster.given_ids.append(self.jobs[-1].id)
+        return True
+
+    def _ask(self) -> None:
+        if self._login.tried("timeout 5 squeue --me -h -t running").returncode == 0:
+            self._served_at = time.time()
+
+    def _look(self) -> None:
+        controllers, now = self.cluster.controllers, time.time()
+        controllers.look()
+        running = controllers.running()
+        if not running:
+            self._none = [*self._none[:1], now] if self._none else [now, now]
+            return
+        if self._none and self._seen not in (None, running[0]):
+            self._gaps.append((self._none[0], self._none[1]))
+        self._seen, self._none = running[0], []
+
+    def _read_status(self) -> None:
+        last = self._served_at
+        is_silent = time.time() - last > SILENT_SECONDS
+        if is_silent and self._status().returncode == 0 and self._served_at == last:
+            self._false_calm.append(time.strftime("%X"))
+
+    def _status(self) -> subprocess.CompletedProcess[str]:
+        return self._login.tried("hadelect status")
+
+    def serves(self, jobs: int = 10) -> None:
+        """Wait until so many more jobs are acknowledged."""
+        wanted, deadline = len(self.jobs) + jobs, time.time() + 300
+        while len(self.jobs) < wanted:
+            assert time.time() < deadline, f"users are not served:\n{self._status().stdout}"
+            time.sleep(0.2)
+
+    # --- Around one fault ---
+
+    @contextlib.contextmanager
+    def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
+        """The block causes a fault and removes it. Then the verdict follows."""
+        first, failed = len(self.jobs) - 1, len(self.errors)
+        yield
+        self.recovers(may_lose=may_lose)
+        self.serves()
+        lost = self.verdict()
+        times = [job.at for job in self.jobs[first:]]
+        unserved = max(after - before for before, after in itertools.pairwise(times))
+        outages.append(Outage(unserved, lost, len(self.errors) - failed))
+
+    def verdict(self) -> list[Job]:
+        """Fail the story if a promise is broken. Return the jobs that were lost, and named."""
+        self.cluster.controllers.never_two()
+        assert not self._false_calm, f"`status` was OK while nobody was served: {self._false_calm}"
+        self._check_moves()
+        return self._check_jobs()
+
+    def is_served_again(self) -> None:
+        self.serves(3)
+
+    def recovers(self, *, may_lose: bool) -> None:
+        """The fault is removed now. Type what `status` advises until it is OK."""
+        if may_lose:
+            self._crashes.append(time.time())
+        deadline = time.time() + RECOVERY_SECONDS
+        while (status := self._status()).returncode:
+            assert time.time() < deadline, f"`status` stays:\n{status.stdout}"
+            for command in set(SIMPLE_ADVICE.findall(status.stdout)):
+                print(f"advised: {command}")
+                self._login.tried(command)
+            for host, command in ALARM.findall(status.stdout):
+                print(f"advised on {host}: {command}")
+                next(head for head in self.cluster.heads if head.name == host).tried(command)
+            time.sleep(2)
+
+    def _check_jobs(self) -> list[Job]:
+        jobs = list(self.jobs)
+        twice = [
+            number for number, count in Counter(self.cluster.given_ids[:]).items() if count > 1
+        ]
+        assert not twice, f"these ids were given twice: {twice}"
+        known = set(self._login.sh("squeue -h -t all -o %j").split())
+        known |= {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
+        gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
+        told = "hadelect lost --format json 2>/dev/null"
+        losses = json.loads(self._login.sh(told))["losses"] if gone else []
+        for job in gone:
+            assert any(job.asked_at < at for at in self._crashes), f"a planned move has lost {job}"
+            is_void = (one["first_void_id"] <= job.id <= one["last_void_id"] for one in losses)
+            assert any(is_void), f"{job} is gone, and hadelect says only: {losses}"
+        self._excused.update(job.name for job in gone)
+        return gone
+
+    def _check_moves(self) -> None:
+        lines = self._login.sh("hadelect history --moves --format json 2>/dev/null").splitlines()
+        for move in map(json.loads, lines):
+            at, told = datetime.fromisoformat(move["time"]).timestamp(), move["gap_seconds"]
+            for begin, end in self._gaps if told is not None else ():
+                is_this = begin - 1 <= at <= end + 1 and move["from"] != move["to"]
+                assert not is_this or told >= 0.8 * (end - begin) - 0.5, (
+                    f"{move}: we saw {end - begin} s"
+                )
+
+    def no_ghosts(self) -> None:
+        """No job is RUNNING for much longer than it takes."""
+        ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
+        self._login.wait_for(f"! {ghosts}", GHOST_SECONDS)
+
+
+@contextlib.contextmanager
+def judged(cluster: Cluster, name: str, *, may_lose_seconds: float = 0) -> Iterator[Judge]:
+    """Run one story under a stream of held jobs. The story must remove its own fault.
+
+    Only jobs of the last `may_lose_seconds` before the story may be lost.
+    """
+    before, judge, outages = cluster.queue(), Judge(cluster), list[Outage]()
+    with judge.watching():
+        judge.serves(40)
+        began = time.time()
+        with judge.fault(outages, may_lose=bool(may_lose_seconds)):
+            yield judge
+    oldest = max((began - job.at for job in outages[0].lost), default=0)
+    print(f"{name}: {outages[0]}; the oldest lost job was {oldest:.1f} s old")
+    assert oldest <= may_lose_seconds
+    after = cluster.queue()
+    assert before.items() <= after.items()
+    cluster.runs([job.name for job in judge.jobs if job.name in after and job.at < began][-1])

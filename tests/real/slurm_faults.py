@@ -1,0 +1,236 @@
+"""What can happen to a Slurm pool, and what its administrator does. Each removes its own fault."""
+
+import contextlib
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.real import manual
+from tests.real.judge import Judge
+from tests.real.machines import Machine, Site, on_all, power_cut
+from tests.real.manual import DEPLOY, all_ok
+from tests.real.slurm import NAMES, STATE, Cluster
+
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
+OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
+
+
+@contextlib.contextmanager
+def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
+    """Set a pool up by the manual, and have the judge watch it."""
+    site = Site(home, root, NAMES)
+    cluster = Cluster(site)
+    (first, second), login = cluster.heads, cluster.login
+    with site.running():
+        cluster.start()
+        manual.install(site.machines, package)
+        on_all(cluster.heads, "systemctl disable --now slurmctld; systemctl mask slurmctld")
+        on_all(cluster.heads, f"install -d -o slurm -g slurm -m 700 {STATE}")
+        on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
+        manual.init(first, {"cm2": second, "login": login}, manual.typed("slurm.md", INIT))
+        on_all(cluster.heads, "systemctl enable --now hadelect-replication hadelect-had; sync")
+        login.sh("systemctl enable --now hadelect-had; systemctl restart slurmd")
+        cluster.answers()
+        all_ok(first)
+        judge = Judge(cluster, runs_jobs=True)
+        with judge.watching():
+            judge.serves()
+            yield judge
+
+
+@dataclass(frozen=True)
+class Fault:
+    strike: Callable[[Judge, Machine, Machine], None]  # It gets the leader and the standby.
+    may_lose: bool
+    within: float  # Users are served again after this many seconds, on a busy machine.
+
+    @property
+    def name(self) -> str:
+        return self.strike.__name__
+
+
+FAULTS: list[Fault] = []
+
+
+def fault(*, may_lose: bool = False, within: float = 30) -> Callable:
+    return lambda strike: FAULTS.append(Fault(strike, may_lose, within)) or strike
+
+
+def is_degraded(judge: Judge, reason: str) -> None:
+    judge.cluster.login.wait_for(f"hadelect status | grep '^degraded.*{reason}'", 75)
+
+
+def takes_over(judge: Judge, standby: Machine) -> None:
+    standby.wait_for("pgrep -x slurmctld", 75)
+    judge.is_served_again()
+
+
+# --- Unplanned ends ---
+
+
+@fault(may_lose=True)
+def power_loss(judge, leader, standby):
+    leader.power_off()
+    takes_over(judge, standby)
+    leader.boot()
+
+
+@fault(may_lose=True, within=90)
+def power_loss_of_both(judge, leader, standby):
+    power_cut([leader, standby])
+    leader.boot()
+    standby.boot()
+
+
+@fault(may_lose=True)
+def cut_cable(judge, leader, standby):
+    leader.cut()
+    takes_over(judge, standby)
+    leader.mend()
+
+
+@fault(may_lose=True)
+def crash(judge, leader, standby):
+    leader.sh("pkill -KILL -x slurmctld")
+    judge.is_served_again()
+
+
+@fault(may_lose=True)
+def two_crashes_in_a_row(judge, leader, standby):
+    """The second one comes before slurmctld has saved the ids that it gave after the first."""
+    leader.sh("pkill -KILL -f '[h]adelect.daemon'")
+    standby.wait_for("pgrep -x slurmctld")
+    judge.is_served_again()
+    standby.sh("pkill -KILL -x slurmctld")
+    judge.is_served_again()
+
+
+# --- The process runs, and nobody is served ---
+
+
+@fault(may_lose=True, within=60)
+def stopped_by_a_signal(judge, leader, standby):
+    leader.sh("pkill -STOP -x slurmctld")
+    judge.is_served_again()
+
+
+@fault(within=60)
+def munge_stops(judge, leader, standby):
+    leader.sh("systemctl stop munge")
+    takes_over(judge, standby)
+    is_degraded(judge, "munge does not work")
+    leader.sh("systemctl start munge")
+
+
+@fault(within=75)
+def leader_gets_another_key(judge, leader, standby):
+    """Its own question is answered. The standby and the witness agree that theirs are not."""
+    leader.sh(f"cd /etc/munge; {NEW_KEY}")
+    takes_over(judge, standby)
+    leader.sh(f"cd /etc/munge; {OLD_KEY}")
+
+
+@fault(may_lose=True, within=60)
+def full_disk(judge, leader, standby):
+    leader.sh("fallocate -l $(df --output=avail -B1 /var | tail -1) /var/fill || true")
+    leader.sh("cat /dev/zero > /var/fill2; sync; cat /dev/zero > /var/fill3", code=None)
+    takes_over(judge, standby)
+    is_degraded(judge, "[Mm]ake room")
+    leader.sh("rm /var/fill*")
+
+
+@fault(within=120)
+def frozen_disk(judge, leader, standby):
+    """Nothing is killed in 90 s, and nothing moves."""
+    pids, disk = leader.pids_of("slurmctld"), leader.path("/var")
+    subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+    try:
+        thaw = time.monotonic() + 90
+        is_degraded(judge, "")
+        time.sleep(max(0, thaw - time.monotonic()))
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)
+    judge.is_served_again()
+    assert leader.pids_of("slurmctld") == pids
+
+
+# --- A standby that could not serve ---
+
+
+def is_refused(judge: Judge, leader: Machine, reason: str) -> None:
+    """A handover is refused at once. `status` follows within a minute."""
+    assert reason in leader.sh("hadelect handover", code=1)
+    is_degraded(judge, reason)
+    assert judge.cluster.controllers.leader() is leader
+
+
+@fault()
+def standby_gets_another_key(judge, leader, standby):
+    standby.sh(f"cd /etc/munge; {NEW_KEY}")
+    is_refused(judge, leader, "authentication error")
+    standby.sh(f"cd /etc/munge; {OLD_KEY}")
+
+
+@fault()
+def standby_misses_a_partition(judge, leader, standby):
+    leader.sh("echo PartitionName=new Nodes=login >> /etc/slurm/pool.conf")
+    is_refused(judge, leader, "its pool.conf differs")
+    leader.sh("sed -i '$d' /etc/slurm/pool.conf; sync")
+
+
+@fault()
+def own_unit_is_enabled(judge, leader, standby):
+    for head in (standby, leader):
+        head.sh("systemctl unmask slurmctld; systemctl enable slurmctld")
+        is_degraded(judge, f"{head}.*slurmctld.service is enabled")
+        head.sh("systemctl disable slurmctld; systemctl mask slurmctld; sync")
+
+
+# --- What administrators do ---
+
+
+@fault()
+def handover(judge, leader, standby):
+    leader.sh("hadelect handover")
+
+
+@fault()
+def drain_and_reboot(judge, leader, standby):
+    leader.sh(f"hadelect drain {leader}")
+    leader.reboot()
+
+
+@fault()
+def restart(judge, leader, standby):
+    leader.sh("hadelect restart")
+
+
+@fault()
+def restart_of_the_daemons(judge, leader, standby):
+    leader.sh(manual.restart())
+
+
+@fault()
+def short_restart_of_munge(judge, leader, standby):
+    """Nothing moves."""
+    leader.sh("systemctl stop munge; sleep 3; systemctl start munge; sleep 15")
+    assert judge.cluster.controllers.leader() is leader
+
+
+@fault()
+def reconfigure(judge, leader, standby):
+    leader.sh("scontrol reconfigure")
+
+
+@fault()
+def shutdown_in_a_pause(judge, leader, standby):
+    """Hadelect reports no loss."""
+    before = leader.sh("hadelect lost --format json")
+    leader.sh("hadelect pause --reason trial; scontrol shutdown slurmctld")
+    leader.wait_for("! pgrep -x slurmctld")
+    leader.sh("sleep 2; hadelect resume")
+    judge.is_served_again()
+    assert leader.sh("hadelect lost --format json") == before

@@ -1,0 +1,32 @@
+"""`make soak-real`: random faults and deeds on a real Slurm pool, for HADELECT_SOAK seconds."""
+
+import os
+import secrets
+import time
+from random import Random
+
+import pytest
+
+from tests.real.slurm_faults import FAULTS, judged_pool
+
+SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
+
+
+@pytest.mark.timeout(SECONDS + 1200, method="signal")
+def test_soak(root, package, tmp_path):
+    """The seed chooses the faults and the pauses between them."""
+    seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
+    dice, outages = Random(seed), []
+    print(f"repeat this with `make soak-real SEED={seed}`")
+    with judged_pool(tmp_path, root, package) as judge:
+        controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
+        while time.monotonic() < end:
+            fault = dice.choice(FAULTS)
+            print(time.strftime("%X"), fault.name, flush=True)
+            with judge.fault(outages, may_lose=fault.may_lose):
+                fault.strike(judge, controllers.leader(), *controllers.standbys())
+            print(f"         {outages[-1]}", flush=True)
+            time.sleep(dice.choice((0, 0, 3, 20)))
+        judge.no_ghosts()
+    lost = sum(len(outage.lost) for outage in outages)
+    print(f"{len(outages)} faults, {len(judge.jobs)} jobs, {lost} lost")

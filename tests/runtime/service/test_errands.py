@@ -1,0 +1,104 @@
+"""Which ends of slurmctld make its next start skip job ids. Its tools are stand-ins."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from hadelect.core.effects import Run
+from hadelect.core.events import CommandFinished
+from hadelect.core.vocabulary import Cause, CommandKind, Outcome, Term
+from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands
+from hadelect.runtime.service.ledger import Ledger
+from tests.runtime.members import until
+from tests.schedulers.test_job_ids import State
+from tests.schedulers.test_slurm_service import CONF, Head
+
+
+class Leader:
+    def __init__(self, home):
+        self.state, head = State(home), Head(home / "head")
+        head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
+        self.is_paused, self.heard, self._ran = False, [], []
+        self.ledger = Ledger(home, self.heard.append)
+        (home / "history").touch()
+        deps = ErrandDeps(
+            head.service,
+            self.ledger,
+            self.heard.append,
+            publish=lambda: None,
+            history=home / "history",
+            has_own_probe=lambda: False,
+            is_paused=lambda: self.is_paused,
+        )
+        self.supervisor = SimpleNamespace(prelude=(), errands=SimpleNamespace(run=self._ran.append))
+        self.errands = ServiceErrands(deps, self.supervisor)
+
+    async def hook(self, kind):
+        """The administrator has no such hook, so the supervisor reports it as done at once."""
+        run = Run(len(self._ran) + 1, kind, Term(64), Cause.HANDOVER)
+        self.errands.run(run)
+        await until(lambda: run in self._ran)
+        done = CommandFinished(run.id, Outcome.DONE)
+        if self.errands.takes(done):
+            await until(lambda: done in self.heard)
+
+    async def serves(self):
+        await self.hook(CommandKind.PRE_START)
+        self.errands.unanswered = 0
+
+    async def has_skipped(self):
+        await self.hook(CommandKind.POST_STOP)
+        await self.serves()
+        return bool(self.supervisor.prelude)
+
+    def saves(self, *names):
+        """The files are dated ahead, so that a pause of this process cannot make them old."""
+        for name in names:
+            self.state.save(100, name)
+            os.utime(self.state.path / name, (2**32, 2**32))
+
+
+@pytest.fixture
+async def leader(tmp_path):
+    leader = Leader(tmp_path)
+    leader.state.save(100)
+    os.utime(leader.state.path / "job_state", (1, 1))
+    await leader.serves()
+    yield leader
+    leader.errands.close()
+
+
+@pytest.mark.parametrize("saved", [(), ("job_state",)])
+async def test_a_planned_stop_counts_only_if_the_jobs_were_saved(leader, saved):
+    await leader.hook(CommandKind.PRE_STOP)
+    leader.saves(*saved)
+    assert await leader.has_skipped() == (not saved)
+
+
+@pytest.mark.parametrize(
+    ("is_paused", "saved", "skips"),
+    [
+        (True, ("job_state", "part_state"), False),
+        (True, ("job_state",), True),
+        (False, ("job_state", "part_state"), True),
+    ],
+    ids=["a shutdown in a pause", "a crash in a pause", "an end that nobody ordered"],
+)
+async def test_an_end_without_hadelect(leader, is_paused, saved, skips):
+    leader.is_paused = is_paused
+    leader.saves(*saved)
+    assert await leader.has_skipped() == skips
+
+
+async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
+    jobs = leader.state.path / "job_state"
+    jobs.unlink()
+    jobs.mkdir()
+    assert not await leader.has_skipped()
+    assert "job ids may be given twice" in leader.errands.unrepaired
+    jobs.rmdir()
+    await leader.hook(CommandKind.PRE_STOP)
+    leader.saves("job_state")
+    assert await leader.has_skipped()
+    assert not leader.errands.unrepaired

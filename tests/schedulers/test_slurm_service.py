@@ -1,0 +1,209 @@
+"""What the Slurm module makes of slurm.conf, and of what stand-ins for Slurm's tools print."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers import machine
+from hadelect.schedulers.service import Severity
+from hadelect.schedulers.slurm.service import can_read
+from hadelect.schedulers.table import advice_on, service_of, wrong_module
+from tests.configs import config_in
+
+ME = Address("cm1:1", "cm1", 1)
+CONF = "ClusterName=c\nSlurmctldHost=cm1\nStateSaveLocation=/\nInclude nodes.conf\n"
+NODES = "NodeName=n1 CPUs=4\nPartitionName=all Nodes=n1\n"
+
+
+class Head:
+    def __init__(self, home: Path):
+        home.mkdir()
+        self.home = home
+        for name, script in {
+            "slurmctld": "",
+            "munge": "",
+            "squeue": "echo slurm-wlm 24.11.5",
+        }.items():
+            self.tool(name, script)
+        self.write("slurm.conf", CONF)
+        self.write("nodes.conf", NODES)
+        spec = ControlleeSpec(
+            "SLURMCTLD", (str(home / "slurmctld"), "-f", str(home / "slurm.conf"))
+        )
+        config = config_in(home, ME, (ME,))
+        self.config = replace(
+            config, controllee=spec, scheduler="slurm", check=CheckSpec(timeout=40)
+        )
+        self.service = service_of(lambda: self.config)
+
+    def write(self, name, text):
+        """A new inode, because two writes may have the same time."""
+        (self.home / "new").write_text(text)
+        (self.home / "new").rename(self.home / name)
+
+    def tool(self, name, script):
+        self.write(name, f"#!/bin/sh\n{script}\n")
+        (self.home / name).chmod(0o755)
+
+    def differs_from(self, leader):
+        facts = leader.service.facts(leads=True)
+        return self.service.difference(self.service.facts(leads=False), facts, "cm2")
+
+
+@pytest.fixture
+def head(tmp_path):
+    return Head(tmp_path / "head")
+
+
+@pytest.fixture
+def leader(tmp_path):
+    return Head(tmp_path / "leader")
+
+
+@pytest.mark.parametrize(
+    ("complaint", "outcome"),
+    [
+        (
+            "slurm_load_jobs error: Unable to contact slurm controller (connect failure)",
+            Outcome.FAILED,
+        ),
+        ("slurm_load_jobs error: Socket timed out on send/recv operation", Outcome.FAILED),
+        ("slurm_load_jobs error: Protocol authentication error", Outcome.UNKNOWN),
+        ("squeue: fatal: Unable to process configuration file", Outcome.UNKNOWN),
+    ],
+)
+def test_only_silence_counts_against_slurmctld(head, complaint, outcome):
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+    head.tool("squeue", f"echo '{complaint}' >&2; exit 1")
+    answer = head.service.ask(leads=True)
+    assert (answer.outcome, answer.because) == (outcome, f"`squeue`: {complaint}")
+
+
+@pytest.mark.parametrize("cause", ["munge", "port"])
+def test_silence_with_another_cause_is_unknown(head, cause):
+    head.service.ask(leads=True)
+    head.tool("squeue", "echo 'connect failure' >&2; exit 1")
+    if cause == "munge":
+        head.tool("munge", "exit 6")
+    else:
+        head.write("slurm.conf", f"{CONF}SlurmctldPort=7000\n")
+    answer = head.service.ask(leads=True)
+    assert answer.outcome is Outcome.UNKNOWN
+    assert cause in answer.because
+
+
+def test_comments_and_lines_that_name_the_host_may_differ(head, leader):
+    head.write(
+        "slurm.conf",
+        "# Ours.\r\n" + CONF.replace("=cm1", " = cm2").replace("ClusterName", "clustername"),
+    )
+    assert not head.differs_from(leader)
+
+
+def test_the_file_that_differs_is_named(head, leader):
+    assert not head.differs_from(leader)
+    leader.write("nodes.conf", f"{NODES}PartitionName=gpu Nodes=n1\n")
+    assert head.differs_from(leader).startswith("its nodes.conf differs from that of cm2")
+    (head.home / "nodes.conf").unlink()
+    assert "cannot be read" in head.differs_from(leader)
+
+
+def test_a_leader_that_cannot_read_its_files_keeps_the_last_comparison(head, leader):
+    assert not head.differs_from(leader)
+    (leader.home / "nodes.conf").unlink()
+    assert not head.differs_from(leader)
+
+
+def test_the_release_that_runs_counts_until_the_next_start(head, leader):
+    assert not head.differs_from(leader)
+    leader.tool("slurmctld", "")
+    leader.tool("squeue", "echo slurm 25.05.1")
+    assert not head.differs_from(leader)
+    leader.service.plan_start(0, is_unplanned=False)
+    assert "24.11 cannot read the state that Slurm 25.05 writes" in head.differs_from(leader)
+    (head.home / "slurmctld").unlink()
+    assert "slurmctld is missing" in head.differs_from(leader)
+
+
+@pytest.mark.parametrize(
+    ("reader", "oldest", "too_old"),
+    [
+        ("23.02", "21.08", "20.11"),
+        ("24.05", "23.02", "22.05"),
+        ("24.11", "23.02", "22.05"),
+        ("25.05", "23.11", "23.02"),
+    ],
+)
+def test_which_release_reads_which(reader, oldest, too_old):
+    assert (can_read(reader, oldest), can_read(reader, too_old), can_read(oldest, reader)) == (
+        True,
+        False,
+        False,
+    )
+
+
+def test_munge_is_tried_only_in_doubt(head):
+    head.tool("munge", "echo 'Failed to access the socket' >&2; exit 6")
+    assert not [one for one in head.service.obstacles(in_doubt=False) if "munge" in one.text]
+    (found,) = [one for one in head.service.obstacles(in_doubt=True) if "munge" in one.text]
+    assert found.severity is Severity.UNABLE
+    head.write("slurm.conf", f"{CONF}AuthType=auth/slurm\n")
+    assert not [one for one in head.service.obstacles(in_doubt=True) if "munge" in one.text]
+
+
+def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):
+    free = machine.shutil.disk_usage(tmp_path).free
+    found = [
+        [one.severity for one in machine.room_for(tmp_path, free // part)]
+        for part in (10_000, 12, 2)
+    ]
+    assert found == [[], [Severity.WARNING], [Severity.CANNOT_SAVE]]
+
+
+def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
+    monkeypatch.setattr(machine, "UNITS", tmp_path)
+    assert not list(machine.own_unit("slurmctld"))
+    (tmp_path / "multi-user.target.wants").mkdir()
+    (tmp_path / "multi-user.target.wants/slurmctld.service").touch()
+    assert "systemctl mask slurmctld" in next(machine.own_unit("slurmctld")).text
+    (tmp_path / "slurmctld.service").symlink_to("/dev/null")
+    assert not list(machine.own_unit("slurmctld"))
+
+
+def test_only_busy_nodes_that_are_well_are_asked_to_register(head):
+    rows = "n1 mixed\nn1 mixed\nn2 allocated+drain\nn3 allocated+not_responding\nn4 allocated"
+    head.tool("sinfo", f"echo '{rows}'")
+    head.tool("scontrol", f'echo "$@" > {head.home}/typed')
+    assert head.service.after_repair() == ""
+    assert (head.home / "typed").read_text() == "update NodeName=n1,n4 State=UNDRAIN\n"
+
+
+def test_the_line_is_advised_and_must_fit_the_program(head):
+    config = head.config
+    assert not [*wrong_module(config), *advice_on(config)]
+    assert "HAD_SCHEDULER = slurm" in next(advice_on(replace(config, scheduler="")))
+    assert "write slurm, or remove" in next(wrong_module(replace(config, scheduler="sge")))
+    wrapped = replace(config, controllee=ControlleeSpec("SLURMCTLD", ("/usr/local/bin/start",)))
+    assert "must start slurmctld itself" in next(wrong_module(wrapped))
+
+
+@pytest.mark.parametrize(
+    ("files", "free_files", "flags", "found"),
+    [
+        (0, 0, 0, ""),
+        (5, -1, 0, ""),
+        (5000, 9, 0, "is full"),
+        (5000, 4000, os.ST_RDONLY, "read-only"),
+    ],
+    ids=["btrfs", "CephFS", "no inodes", "remounted after an error"],
+)
+def test_what_a_file_system_says_about_itself(monkeypatch, files, free_files, flags, found):
+    blocks = (4096, 4096, 10**7, 10**7, 10**7)
+    disk = os.statvfs_result((*blocks, files, free_files, free_files, flags, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    texts = [one.text for one in machine.room_for(Path("/state"), 0)]
+    assert [found in text for text in texts] == [True] * bool(found)
