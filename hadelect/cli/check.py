@@ -21,7 +21,7 @@ from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.text import promise_in_words
-from hadelect.runtime.config_checks import CHECKS, Refusal, Subject, findings
+from hadelect.runtime.config_checks import CHECKS, Check, Refusal, Subject, findings
 from hadelect.runtime.membership import rules_of
 from hadelect.schedulers.table import advice_on
 from hadelect.supervisor.linux import lacks
@@ -101,11 +101,13 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
     end_as_plugin(asdict(report), report.lines(), form)
 
 
-def report_for(source: ConfigSource, port: int | None = None) -> ConfigReport:
+def report_for(
+    source: ConfigSource, port: int | None = None, checks: Sequence[Check] = CHECKS
+) -> ConfigReport:
     try:
         if because := lacks():
             raise ConfigError([because])
-        return checked(load_for_check(source, port))
+        return checked(load_for_check(source, port), checks)
     except ConfigError as error:
         return report_of_error(error)
     except OSError as error:  # Not a file of the configuration, but a place that it names.
@@ -129,9 +131,9 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
         return Subject(changed(config, warnings=(warning, *config.warnings)), is_here=False)
 
 
-def checked(subject: Subject) -> ConfigReport:
-    """Run the whole list of checks. Raises OSError."""
-    found = [(str(one.error), one.refusal) for one in findings(subject, CHECKS)]
+def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
+    """Run these checks. Raises OSError."""
+    found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
     if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Then nothing is promised.

@@ -17,6 +17,7 @@ from hadelect.config import service_address, values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import DEFAULT_PATH
+from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.setup.conf import Wish, choose, text_of
@@ -100,7 +101,7 @@ def init(
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
-        report.check = report_for(_as_written(plan, layout))
+        report.check = report_for(_as_written(plan, layout), checks=INIT_CHECKS)
     _print(report, form)
     if top != Path("/"):
         print_line(f"hadelect: this was a trial in {top}: do not do these steps", err=True)

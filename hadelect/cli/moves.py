@@ -21,8 +21,8 @@ Move = dict[str, Any]
 
 
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
-    """As in JSON: a value that is not known is None."""
-    runs = scheduler_runs(ordered, answers)
+    """As in JSON: a value that is not known is None. A failed start does not end a gap."""
+    runs = [run for run in scheduler_runs(ordered, answers) if not run.failed_start]
     for before, span in pairwise([None, *leaderships(ordered, answers)]):
         if span is None or span.begin == -inf:
             continue

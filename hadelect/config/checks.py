@@ -19,14 +19,6 @@ from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 
 LONGEST_POOL = 255  # Characters.
 LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
-# Programs that go to the background without this option. slurmctld may: see cli/check.py.
-FOREGROUND = {
-    "slurmdbd": "-D",
-    "pbs_server": "-D",
-    "pbs_server.bin": "-D",
-    "pbs_sched": "-D",
-    "maui": "-d",
-}
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -221,7 +213,6 @@ def controllee(settings: Settings, config: Config) -> None:
     elif not os.access(program, os.X_OK):
         settings.error(name, "this program is not executable", f"chmod +x {program}")
     _fence(settings, config)
-    _foreground(settings, config, Path(program).name)
     _user(settings, config)
 
 
@@ -233,17 +224,6 @@ def _fence(settings: Settings, config: Config) -> None:
             "HAD_FENCE_TREE",
             f"a subreaper cannot be sure of all processes, which mode {config.arbitration} needs",
             "remove it for the best fence that works here, or set HAD_ALLOW_UNFENCED = true",
-        )
-
-
-def _foreground(settings: Settings, config: Config, program: str) -> None:
-    name = settings.controllee
-    option = "-f" if program.startswith("condor_") else FOREGROUND.get(program)
-    if option and option not in config.controllee.argv[1:]:
-        settings.warn(
-            name,
-            f"{program} goes to the background without {option}",
-            f"add {option} to {name}_ARGS, so that its end is seen at once",
         )
 
 

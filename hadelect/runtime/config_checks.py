@@ -34,7 +34,7 @@ from hadelect.runtime.net import tls
 from hadelect.runtime.store import Store, StoreError, preview
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
-from hadelect.schedulers.table import service_of, wrong_module
+from hadelect.schedulers.table import background_warnings, service_of, wrong_module
 
 
 class Refusal(Enum):
@@ -323,6 +323,7 @@ CHECKS = (
     Check(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
     Check(certificate_warnings),
     Check(unknown_names),
+    Check(_of_config(background_warnings)),
     Check(_of_config(missing_arping)),
     Check(_of_config(place_warnings)),
     Check(address_trouble),
@@ -331,3 +332,5 @@ CHECKS = (
     Check(_if_replicated(state_of_others)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
+# The steps that `init` prints remove the obstacles, such as the scheduler's own unit.
+INIT_CHECKS = tuple(check for check in CHECKS if check.find is not obstacles_to_serving)

@@ -58,6 +58,11 @@ class Program:
         """Return whether this class knows the program of that name."""
         return False
 
+    @staticmethod
+    def foreground_option(name: str) -> str:
+        """Return the option without which the program of that name goes to the background."""
+        return ""
+
     @property
     def environ(self) -> dict[str, str]:
         return {**os.environ, **dict(self.spec.environment)}

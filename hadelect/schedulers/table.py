@@ -73,6 +73,19 @@ def wrong_module(config: Config) -> Iterator[str]:
         )
 
 
+def background_warnings(config: Config) -> Iterator[str]:
+    """Yield a warning if the program would go to the background by itself."""
+    spec = config.controllee
+    name = Path(spec.argv[0]).name if spec.argv and spec.external is None else ""
+    for module in MODULES:
+        option = module.program.foreground_option(name)
+        if option and option not in spec.argv[1:]:
+            yield (
+                f"{spec.name}: {name} goes to the background without {option}; add {option} to"
+                f" {spec.name}_ARGS, so that its end is seen at once"
+            )
+
+
 def advice_on(config: Config) -> Iterator[str]:
     """Yield what is allowed, but could be better."""
     yield from program_of(config.controllee).advice()

@@ -21,6 +21,7 @@ from hadelect.schedulers.recipe import (
 )
 
 HOME = Path("/var/spool/torque")
+FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "maui": "-d"}
 
 
 class PbsServer(Program):
@@ -29,6 +30,10 @@ class PbsServer(Program):
     @staticmethod
     def is_called(name: str) -> bool:
         return name == "pbs_server"
+
+    @staticmethod
+    def foreground_option(name: str) -> str:
+        return FOREGROUND.get(name, "")
 
     def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
         pairs = pairwise([*argv, ""])

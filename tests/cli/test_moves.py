@@ -95,3 +95,19 @@ def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
 
 def test_a_leader_writes_how_long_ago_its_scheduler_ended() -> None:
     assert max(one.ended_before for one in milestones(lived("state_flush_fails").entries)) > 1
+
+
+def test_failed_starts_on_another_member_belong_to_the_gap() -> None:
+    ordered = [
+        Milestone(10, "cm1", Mark.LEADS, 64),
+        Milestone(10, "cm1", Mark.RUNS, 64),
+        Milestone(100, "cm1", Mark.LEFT, 64),
+        Milestone(100.1, "cm2", Mark.LEADS, 65),
+        Milestone(101.0, "cm2", Mark.RUNS, 65),
+        Milestone(101.1, "cm2", Mark.ENDED, 65),
+        Milestone(101.2, "cm2", Mark.LEFT, 65),
+        Milestone(101.4, "cm1", Mark.LEADS, 128),
+        Milestone(101.5, "cm1", Mark.RUNS, 128),
+    ]
+    found = moves_in(ordered, Answers(200, frozenset({"cm1", "cm2"}), {}))
+    assert [move["gap_seconds"] for move in found] == [None, None, 1.5]

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_pool
 from hadelect.config.schema import VARIABLES
+from hadelect.schedulers.table import background_warnings
 from tests.config.conftest import Load
 
 REMOTE = "HAD_LIST=127.0.0.1:5001 cm2:5001"
@@ -253,9 +254,9 @@ def test_daemonising_programs(
     path.write_text("#!/bin/sh\n")
     path.chmod(0o755)
     option = "-f" if program.startswith("condor_") else "-D"
-    (warning,) = loaded(f"NEGOTIATOR={path}").warnings
+    (warning,) = background_warnings(loaded(f"NEGOTIATOR={path}"))
     assert f"add {option} to NEGOTIATOR_ARGS" in warning
-    assert loaded(f"NEGOTIATOR={path}", f"NEGOTIATOR_ARGS={option} -x").warnings == ()
+    assert not [*background_warnings(loaded(f"NEGOTIATOR={path}", f"NEGOTIATOR_ARGS={option} -x"))]
 
 
 NAMES = [row.name.replace("<X>", "NEGOTIATOR") for row in VARIABLES]

@@ -27,6 +27,7 @@ from tests.real.watch import LOOK_SECONDS, repeated
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
 GHOST_SECONDS = 120
+MOST_HELD = 2000
 # An administrator types these at once. All other advice needs a decision.
 SIMPLE_ADVICE = re.compile(r"`(hadelect (?:retry|undrain|resume|restart)[^`]*)`")
 ALARM = re.compile(r"^degraded: ([^:]+):\d+: .*`(hadelect state forget [^`]*)`", re.MULTILINE)
@@ -38,6 +39,7 @@ class Job:
     id: int
     asked_at: float
     at: float  # When it was acknowledged.
+    is_held: bool
 
 
 @dataclass(frozen=True)
@@ -61,7 +63,7 @@ class Judge:
         self.errors: list[str] = []  # What the calls of sbatch said that failed.
         self._served_at = time.time()
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
-        self._excused: set[str] = set()  # These jobs are lost, and hadelect has said so.
+        self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
         self._false_calm: list[str] = []
         self._gaps: list[tuple[float, float]] = []  # No scheduler ran, and then one elsewhere.
         self._seen: Machine | None = None
@@ -89,8 +91,9 @@ class Judge:
             self.errors.append(done.stdout.strip())
             return False
         self._served_at = time.time()
-        self.jobs.append(Job(name, int(done.stdout.split()[-1]), asked_at, self._served_at))
-        self.cluster.given_ids.append(self.jobs[-1].id)
+        given = int(done.stdout.split()[-1])
+        self.jobs.append(Job(name, given, asked_at, self._served_at, is_held=not runs))
+        self.cluster.given_ids.append(given)
         return True
 
     def _ask(self) -> None:
@@ -191,10 +194,17 @@ class Judge:
                     f"{move}: we saw {end - begin} s"
                 )
 
-    def no_ghosts(self) -> None:
-        """No job is RUNNING for much longer than it takes."""
+    def node_works(self) -> None:
+        """No job is RUNNING for much longer than it takes, and the node is not drained."""
         ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
-        self._login.wait_for(f"! {ghosts}", GHOST_SECONDS)
+        self._login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
+
+    def thin_out(self) -> None:
+        """Cancel the oldest held jobs, so that the queue stays below MaxJobCount."""
+        held = [job for job in self.jobs if job.is_held and job.name not in self._excused]
+        if old := held[:-MOST_HELD]:
+            self._excused.update(job.name for job in old)
+            self._login.tried(f"scancel --quiet {' '.join(str(job.id) for job in old)}")
 
 
 @contextlib.contextmanager

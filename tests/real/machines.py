@@ -23,6 +23,7 @@ BOOT_SECONDS = 120
 FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 ENVIRONMENT = (
     "HOME=/root",
+    "USER=root",
     "LANG=C.UTF-8",
     "COLUMNS=200",
     "PATH=/usr/local/bin:/usr/sbin:/usr/bin",

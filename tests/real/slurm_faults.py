@@ -15,6 +15,9 @@ from tests.real.slurm import NAMES, STATE, Cluster
 
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
+LEAVE = (
+    "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {megabytes} * 2**20)) /var/{name}"
+)
 OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
 
 
@@ -133,9 +136,21 @@ def leader_gets_another_key(judge, leader, standby):
     leader.sh(f"cd /etc/munge; {OLD_KEY}")
 
 
+@fault()
+def disk_fills_up(judge, leader, standby):
+    """First `status` warns. Then the scheduler moves while its last save still fits."""
+    leader.sh(LEAVE.format(megabytes=150, name="fill"))
+    leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
+    leader.sh(LEAVE.format(megabytes=25, name="fill2"))
+    takes_over(judge, standby)
+    is_degraded(judge, "[Mm]ake room")
+    leader.sh("rm /var/fill*")
+
+
 @fault(may_lose=True, within=60)
 def full_disk(judge, leader, standby):
-    leader.sh("fallocate -l $(df --output=avail -B1 /var | tail -1) /var/fill || true")
+    """It is full at once, so the last save does not fit."""
+    leader.sh(LEAVE.format(megabytes=0, name="fill") + " || true")
     leader.sh("cat /dev/zero > /var/fill2; sync; cat /dev/zero > /var/fill3", code=None)
     takes_over(judge, standby)
     is_degraded(judge, "[Mm]ake room")

@@ -26,7 +26,8 @@ def test_soak(root, package, tmp_path):
             with judge.fault(outages, may_lose=fault.may_lose):
                 fault.strike(judge, controllers.leader(), *controllers.standbys())
             print(f"         {outages[-1]}", flush=True)
+            judge.node_works()
+            judge.thin_out()
             time.sleep(dice.choice((0, 0, 3, 20)))
-        judge.no_ghosts()
     lost = sum(len(outage.lost) for outage in outages)
     print(f"{len(outages)} faults, {len(judge.jobs)} jobs, {lost} lost")

@@ -217,11 +217,15 @@ def test_the_monitors_mail_arrives(cluster: Cluster) -> None:
 
 
 def test_the_probe_finds_a_hung_slurmctld(cluster: Cluster) -> None:
+    """This is the script for pools without HAD_SCHEDULER. In a pause, hadelect ends nothing."""
     leader = cluster.controllers.leader()
-    leader.sh(f"{PROBE}; pkill -STOP -x slurmctld")
+    pids = leader.pids_of("slurmctld")
+    leader.sh(f"hadelect pause --reason trial; {PROBE}; pkill -STOP -x slurmctld")
     leader.sh(PROBE, code=1)
     leader.sh("pkill -CONT -x slurmctld")
     leader.wait_for(PROBE)
+    leader.sh("hadelect resume")
+    assert leader.pids_of("slurmctld") == pids
     all_ok(leader)
 
 

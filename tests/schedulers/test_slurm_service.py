@@ -174,12 +174,19 @@ def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
     assert not list(machine.own_unit("slurmctld"))
 
 
-def test_only_busy_nodes_that_are_well_are_asked_to_register(head):
-    rows = "n1 mixed\nn1 mixed\nn2 allocated+drain\nn3 allocated+not_responding\nn4 allocated"
-    head.tool("sinfo", f"echo '{rows}'")
+def test_which_nodes_are_touched_after_a_repair(head):
+    """These are the busy ones that are well, and those that Slurm has drained by mistake."""
+    rows = """n1 mixed Unknown none
+        n1 mixed Unknown none
+        n2 allocated+drain $(date +%s) Duplicate jobid, ask Ann
+        n3 allocated+not_responding Unknown none
+        n4 allocated Unknown none
+        n5 idle+drain $(date +%s) Duplicate jobid
+        n6 idle+drain 1700000000 Duplicate jobid"""
+    head.tool("sinfo", f'echo "{rows}"')
     head.tool("scontrol", f'echo "$@" > {head.home}/typed')
     assert head.service.after_repair() == ""
-    assert (head.home / "typed").read_text() == "update NodeName=n1,n4 State=UNDRAIN\n"
+    assert (head.home / "typed").read_text() == "update NodeName=n1,n4,n5 State=UNDRAIN\n"
 
 
 def test_the_line_is_advised_and_must_fit_the_program(head):

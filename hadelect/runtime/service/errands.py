@@ -22,7 +22,7 @@ from hadelect.core.vocabulary import Cause, CommandKind, Outcome
 from hadelect.runtime.driver import ErrandPort
 from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
-from hadelect.schedulers.service import Answer, Service, StartPlan
+from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
 
 T = TypeVar("T")
 STEP_SECONDS = 10.0
@@ -140,32 +140,42 @@ class ServiceErrands:
         self._deps.hear(ran)
 
     async def _after_stop(self, run: Run) -> None:
-        """Close the ledger's entry if the scheduler has saved its state since its stop began.
+        """Close the ledger's entry if this run of the scheduler has lost nothing.
 
-        In a pause the administrator may shut it down by its own command. It then saves everything.
+        A scheduler that has failed to start has given no ids, so it does not use them up.
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
         await self._step("the step after a stop", service.after_stop)
-        is_planned = began is not None or self._deps.is_paused()
-        counter = await self._step("reading the job ids", service.counter) if is_planned else None
-        if counter and (
-            counter.all_saved_at >= ended - ENDING_SECONDS
-            if began is None
-            else counter.saved_at >= began - FILE_TIME_SLACK
-        ):
-            next_id = service.later_id(counter.next_id, ledger.newest.next_id)
+        saved = await self._last_save(began, ended)
+        never_answered = 0 < self.unanswered == ledger.newest.serial and not self.unrepaired
+        if saved or never_answered:
+            known = ledger.newest.next_id
+            next_id = service.later_id(saved.next_id, known) if saved else known
             ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
             self._deps.publish()
         self._supervisor.errands.run(run)
 
+    async def _last_save(self, began: float | None, ended: float) -> Counter | None:
+        """Return the counter if the scheduler has saved its state since its planned stop began.
+
+        In a pause the administrator may shut it down by its own command. It then saves everything.
+        """
+        if began is None and not self._deps.is_paused():
+            return None
+        counter = await self._step("reading the job ids", self._deps.service.counter)
+        if counter is None:
+            return None
+        if began is None:
+            return counter if counter.all_saved_at >= ended - ENDING_SECONDS else None
+        return counter if counter.saved_at >= began - FILE_TIME_SLACK else None
+
     # --- A start ---
 
     async def _before_start(self, run: Run, ran: CommandFinished) -> None:
-        """A scheduler that fails at every start has given no ids, and does not use them up."""
         ledger = self._deps.ledger
         known = ledger.newest
-        is_open = known.serial not in (0, self.unanswered) and not known.is_closed
+        is_open = known.serial != 0 and not known.is_closed
         self.follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
         plan = await self._plan(known.next_id)
         self._supervisor.prelude = plan.repair

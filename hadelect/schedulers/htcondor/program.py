@@ -25,6 +25,10 @@ class CondorDaemon(Program):
         return name.startswith("condor_")
 
     @staticmethod
+    def foreground_option(name: str) -> str:
+        return "-f" if CondorDaemon.is_called(name) else ""
+
+    @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
         """A script may start the negotiator. A condor_master has a family of its own."""
         started = Path(spec.argv[0]).name if spec.argv else ""

@@ -20,6 +20,11 @@ class Slurmctld(Program):
     def is_called(name: str) -> bool:
         return name == "slurmctld"
 
+    @staticmethod
+    def foreground_option(name: str) -> str:
+        """Slurmctld is better off in the background: see `advice`."""
+        return "-D" if name == "slurmdbd" else ""
+
     def state_place(self) -> StatePlace | None:
         conf = conf_of(self.argv, self.environ)
         if conf is None or not conf.is_absolute():

@@ -30,6 +30,9 @@ RELEASE = "release"  # This fact is not the name of a file.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
 # A node in one of these states is not touched. The flags are in `sinfo -O StateComplete`.
 LEFT_ALONE = re.compile(r"drain|down|fail|reboot|power|not_responding|maint")
+# Slurm drains a node for this reason if it sends the node a job that already runs there.
+STARTED_TWICE = re.compile(r"Duplicate job ?id")
+RECENT_DRAIN_SECONDS = 900  # An older drain has another cause than the unplanned end.
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 NODES_AT_ONCE = 500
 
@@ -85,6 +88,7 @@ class SlurmService(Service):
             for name, value in program.environ.items()
             if not name.startswith(("SQUEUE_", "SINFO_"))
         }
+        environ["SLURM_TIME_FORMAT"] = "%s"
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
         return run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, environ)
@@ -243,28 +247,36 @@ class SlurmService(Service):
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def after_repair(self) -> str:
-        """Have the busy nodes report their jobs again.
+        """Undo what the lost seconds have done to the nodes. One command does both:
 
-        A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that it is
-        missing when the nodes register after its start, and asks again only after half an hour.
-        UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask it at once.
+        1. A job that ended in those seconds is RUNNING in the state. slurmctld ignores that it is
+           missing when the nodes register after its start, and asks again only after half an hour.
+           UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at once.
+        2. A job that started in those seconds is PENDING in the state. If slurmctld starts it again
+           on the same node, Slurm drains that node, although nothing is wrong with it.
         """
         listed = self._run(
             "sinfo",
             "--noheader",
             "--Node",
             "--all",
-            "--states=alloc,mix,comp",
-            "--Format=NodeList:300,StateComplete:200",
+            "--states=alloc,mix,comp,drain",
+            "--Format=NodeList:300,StateComplete:200,TimeStamp:30,Reason:100",
         )
-        rows = (line.split() for line in listed.output.splitlines())
-        nodes = sorted({row[0] for row in rows if len(row) == 2 and not LEFT_ALONE.search(row[1])})
+        rows = (line.split(maxsplit=3) for line in listed.output.splitlines())
+        nodes = sorted({row[0] for row in rows if len(row) == 4 and _needs_undrain(*row[1:])})
         runs = [listed]
         for start in range(0, len(nodes), NODES_AT_ONCE):
             names = ",".join(nodes[start : start + NODES_AT_ONCE])
             runs.append(self._run("scontrol", "update", f"NodeName={names}", "State=UNDRAIN"))
         failed = next((ran for ran in runs if ran.code != 0), None)
         return f"jobs that have ended may stay RUNNING: {failed.complaint}" if failed else ""
+
+
+def _needs_undrain(state: str, drained_at: str, reason: str) -> bool:
+    is_recent = drained_at.isdecimal() and time.time() - int(drained_at) < RECENT_DRAIN_SECONDS
+    is_false_drain = is_recent and STARTED_TWICE.fullmatch(reason.strip()) is not None
+    return is_false_drain or not LEFT_ALONE.search(state)
 
 
 def can_read(reader: str, writer: str) -> bool:

@@ -102,3 +102,14 @@ async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
     leader.saves("job_state")
     assert await leader.has_skipped()
     assert not leader.errands.unrepaired
+
+
+async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader):
+    await leader.hook(CommandKind.PRE_STOP)
+    leader.saves("job_state")
+    await leader.hook(CommandKind.POST_STOP)
+    await leader.hook(CommandKind.PRE_START)
+    assert not leader.ledger.newest.is_closed
+    await leader.hook(CommandKind.POST_STOP)
+    assert leader.ledger.newest.is_closed
+    assert not await leader.has_skipped()
