@@ -15,6 +15,7 @@ FOREIGN = {
     },  # condor_config_val
     "schedulers/slurm/service.py": {  # scontrol
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
+        "Duplicate job ?id",
     },
     "cli/targets.py": {"too long"},  # Python
     "runtime/admin/control.py": {"failed to connect"},  # gRPC

@@ -195,7 +195,13 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
         told, program = running.supervisor.adjusted, running.supervisor.program
         assert told is not None
         assert told.controllee.stop_timeout == 7.0
-        assert program == {"argv": ["/bin/false"], "environment": [], "user": None}
+        defaults = [["_CONDOR_SEC_USE_FAMILY_SESSION", "False"]]
+        assert program == {
+            "argv": ["/bin/false"],
+            "environment": [],
+            "defaults": defaults,
+            "user": None,
+        }
         assert any("needs a restart" in words for words in running.member.status().warnings)
         async with unix(running) as channel:
             answer = await ControlStub(channel).Restart(RestartRequest())
