@@ -27,7 +27,7 @@ MORE := btrfs-progs faketime rsync xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
-MACHINES := debootstrap rpm systemd-container
+MACHINES := debootstrap gdb rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
 .PHONY: install dev deb rpm demo test prepare-tests test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean

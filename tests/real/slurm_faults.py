@@ -1,15 +1,15 @@
 """What can happen to a Slurm pool, and what its administrator does. Each removes its own fault."""
 
 import contextlib
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.judge import Judge
-from tests.real.machines import Machine, Site, on_all, power_cut
+from tests.real.machines import Machine, Site, on_all, power_cut, run
 from tests.real.manual import DEPLOY, all_ok
 from tests.real.slurm import NAMES, STATE, Cluster
 
@@ -120,6 +120,16 @@ def stopped_by_a_signal(judge, leader, standby):
     judge.is_served_again()
 
 
+@fault(may_lose=True, within=60)
+def deadlock(judge, leader, standby):
+    """A debugger takes the write locks of Slurm's association manager, and never returns them."""
+    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox slurmctld)) -gt 10")  # It has answered.
+    (pid,) = leader.pids_of("slurmctld")
+    run("gdb", "--batch", "--pid", pid, "-ex", "call (void) assoc_mgr_lock({2, 2, 2, 2, 2, 2, 2})")
+    until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it is not restarted")
+    judge.is_served_again()
+
+
 @fault(within=60)
 def munge_stops(judge, leader, standby):
     leader.sh("systemctl stop munge")
@@ -161,13 +171,13 @@ def full_disk(judge, leader, standby):
 def frozen_disk(judge, leader, standby):
     """Nothing is killed in 90 s, and nothing moves."""
     pids, disk = leader.pids_of("slurmctld"), leader.path("/var")
-    subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+    run("fsfreeze", "--freeze", disk)
     try:
         thaw = time.monotonic() + 90
         is_degraded(judge, "")
         time.sleep(max(0, thaw - time.monotonic()))
     finally:
-        subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)
+        run("fsfreeze", "--unfreeze", disk)
     judge.is_served_again()
     assert leader.pids_of("slurmctld") == pids
 

@@ -4,30 +4,38 @@ A scheduler is stuck if it is stopped by a signal, or if its threads wait for ea
 second case, all of this must hold in several looks:
 
 1. It uses almost no processor time.
-2. Each thread waits for a lock, sleeps, or waits where it also waited while the scheduler answered.
-   So a thread that waits for a disk or for the network excuses the whole scheduler.
-3. One thread waits for a lock without a time limit, at a place where it did not wait before.
+2. Each thread waits for a lock, sleeps, or waits at a usual place. A place is usual if a thread was
+   mostly found there while the scheduler answered, as where it waits for the next request. So a
+   thread that waits for a disk or for the network excuses the whole scheduler.
+3. One thread waits for a lock without a time limit, at a place that is not usual.
 
 In any doubt, such as without the right to look, the scheduler is not stuck.
 """
 
 import contextlib
 import os
+from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 LOOKS = 3
 BUSY_TICKS = os.sysconf("SC_CLK_TCK") // 4  # Timers alone use less between the first and last look.
-MOST_PLACES = 10_000  # Slurm 22.05 starts a thread for each request.
+HEALTHY_LOOKS = 12  # The usual places are taken from the looks after so many answers.
+PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # Of the system call futex.
+
+# A place is the kernel's function, the call's first argument, the stack pointer and the instruction
+# pointer. Slurm's workers take turns at one job, so nothing in a place tells two threads apart:
+# an address counts only by its offset in its page.
+Place = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Thread:
     state: str  # The letter of `ps`.
     waits_in: str  # The function of the kernel.
-    place: tuple[str, ...]  # Its id, its system call, its lock, and where in the program it is.
+    place: Place
     has_timeout: bool
 
 
@@ -58,9 +66,9 @@ def _thread(task: Path) -> Thread:
     except PermissionError:
         waits_in, call = "", []
     has_timeout = call[TIMEOUT_ARGUMENT : TIMEOUT_ARGUMENT + 1] != ["0x0"]
-    # A condition variable waits on either half of one word.
-    lock = [hex(int(word, 16) // 8) for word in call[1:2] if "futex" in waits_in]
-    return Thread(state, waits_in, (task.name, *call[:1], *lock, *call[-2:]), has_timeout)
+    word = 8 if "futex" in waits_in else 1  # A condition variable waits on either half of a word.
+    offsets = [int(address, 16) % PAGE // word for address in (*call[1:2], *call[-2:-1])]
+    return Thread(state, waits_in, (waits_in, *offsets, *call[-1:]), has_timeout)
 
 
 class ThreadWatch:
@@ -68,15 +76,16 @@ class ThreadWatch:
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._usual: set[tuple[str, ...]] = set()  # Its threads waited there while it answered.
+        self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_LOOKS)
+        self._usual: set[Place] = set()
         self._looks: list[Look] = []  # These were taken since it last answered.
 
     def answers(self) -> None:
-        """Note where the threads wait while all is well. Raises OSError."""
-        self._looks.clear()
-        if len(self._usual) > MOST_PLACES:
-            self._usual.clear()
-        self._usual.update(thread.place for thread in look_at(self.pid).threads)
+        """Note where the threads wait just after an answer. Raises OSError."""
+        self._looks = []
+        self._healthy.append({thread.place for thread in look_at(self.pid).threads})
+        counts = Counter(place for places in self._healthy for place in places)
+        self._usual = {place for place, count in counts.items() if 2 * count >= len(self._healthy)}
 
     def why_stuck(self) -> str:
         """Look once more. Return why it will never answer, or "" if it may. Raises OSError."""
@@ -98,6 +107,6 @@ class ThreadWatch:
         is_inside = "futex" in thread.waits_in or "sleep" in thread.waits_in
         return thread.state == "S" and (is_inside or thread.place in self._usual)
 
-    def _blocked(self, look: Look) -> set[tuple[str, ...]]:
+    def _blocked(self, look: Look) -> set[Place]:
         waiting = (one for one in look.threads if "futex" in one.waits_in and not one.has_timeout)
         return {thread.place for thread in waiting} - self._usual

@@ -81,6 +81,7 @@ class ServiceWatch(Observer):
         self._runs_on: Name | None = None  # The member whose scheduler runs, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end with that run.
         self._killing: asyncio.Task[None] | None = None
+        self._threads = ThreadWatch(0)
         self._findings = Findings(deps.timing)
         self._leaders: tuple[Name, Facts] | None = None  # These are kept while no leader is heard.
         self._has_news = asyncio.Event()  # The next look shall not wait.
@@ -179,6 +180,8 @@ class ServiceWatch(Observer):
                     name = self._driver.rules.identity.controllee
                     self._driver.hear(ServiceLogged(logged(Kind.SERVES, scheduler=name)))
                 has_served = True
+                if self._leads:
+                    await call(self._thread_watch().answers)
             await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.look)
 
     def _is_served(self) -> bool:
@@ -322,17 +325,20 @@ class ServiceWatch(Observer):
                 told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
                 self._driver.hear(ServiceLogged(warning, warning=True))
 
+    def _thread_watch(self) -> ThreadWatch:
+        """A scheduler that reads its configuration again may go on in a new process."""
+        if self._threads.pid != (pid := self._driver.state.controllee.pid):
+            self._threads = ThreadWatch(pid)
+        return self._threads
+
     async def _end_if_stuck(self) -> None:
         """The limits that the administrator has set for a probe win."""
-        watch = ThreadWatch(0)
         while True:
             await asyncio.sleep(self._timing.look)
-            state = self._driver.state
-            if self._has_own_probe() or self._deps.config().check.is_tuned:
+            if self._is_served() or self._has_own_probe() or self._deps.config().check.is_tuned:
                 continue
-            if watch.pid != state.controllee.pid:
-                watch = ThreadWatch(state.controllee.pid)
-            because = await call(watch.answers if self._is_served() else watch.why_stuck)
+            state, watch = self._driver.state, self._thread_watch()
+            because = await call(watch.why_stuck)
             answer = self._findings.answer
             is_silent = answer is None or answer.outcome is not Outcome.UNKNOWN
             if isinstance(because, str) and because and is_silent and not self._driver.rules.paused:

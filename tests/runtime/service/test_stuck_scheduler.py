@@ -10,7 +10,8 @@ import pytest
 from hadelect.runtime.service.stuck import LOOKS, ThreadWatch, look_at
 from tests.supervisor.harness import until
 
-# One thread waits for requests. The other one does what the first request says.
+# One thread waits for requests. The other one does what the first request says. As in Slurm, each
+# request is awaited by another thread.
 SCHEDULER = """
 import os, queue, socket, sys, threading
 work, lock, pair = queue.SimpleQueue(), threading.Lock(), socket.socketpair()
@@ -24,8 +25,11 @@ def worker():
         while order == "compute": pass
 threading.Thread(target=worker).start()
 print("up", flush=True)
-while line := os.read(0, 99):
-    work.put(line.decode())
+def listener():
+    work.put(os.read(0, 99).decode())
+    threading.Thread(target=listener).start()
+threading.Thread(target=listener).start()
+threading.Event().wait(3600)
 """
 
 
@@ -46,11 +50,11 @@ def scheduler():
 
 
 def at_rest(process):
-    """Wait until both threads sleep, and two looks are the same."""
+    """Wait until all threads sleep, and two looks are the same."""
 
     def rests():
         one, other = look_at(process.pid), look_at(process.pid)
-        return one == other and all(t.state == "S" for t in one.threads) and len(one.threads) == 2
+        return one == other and all(t.state == "S" for t in one.threads) and len(one.threads) == 3
 
     until(rests)
 
