@@ -228,8 +228,8 @@ class HistorySource(ABC):
             yield self.trouble or f"{self.name}: its history is read again"
         if self._damaged:
             yield (
-                f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; what was written"
-                " by a newer hadelect counts as damaged here: install the release that wrote it"
+                f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; a power cut can"
+                " leave such a line; if a newer hadelect has written it, install that release"
             )
             self._damaged = 0
 

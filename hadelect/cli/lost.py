@@ -50,6 +50,8 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
     for entry in entries:
         kind, fields = event_of(entry)
         if kind is Kind.IDS_VOID:
+            for earlier in losses:
+                _bring_back(earlier, fields.get("first"))
             ids = {"first_void_id": fields.get("first"), "last_void_id": fields.get("last")}
             losses.append({"time": entry["time"], "member": entry["member"], **ids, "jobs": []})
         elif kind is Kind.JOB_LOST:
@@ -58,6 +60,18 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
             for loss in own[-1:]:
                 loss["jobs"].append({"id": fields.get("job"), **known})
     return losses
+
+
+def _bring_back(loss: Loss, first_void: object) -> None:
+    """A later start may have had jobs of this loss again, because a saved copy was restored.
+
+    Its own void range then begins inside this one, just after the last job that came back.
+    """
+    first, last = loss["first_void_id"], loss["last_void_id"]
+    is_known = isinstance(first, int) and isinstance(last, int)
+    if is_known and isinstance(first_void, int) and first < first_void <= last:
+        loss["first_void_id"] = first_void
+        loss["jobs"] = [job for job in loss["jobs"] if job["id"] not in range(first, first_void)]
 
 
 def lines_of(loss: Loss) -> Iterator[str]:

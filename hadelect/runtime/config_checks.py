@@ -275,7 +275,8 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     config = subject.config
     is_usable = subject.is_here and not any(wrong_module(config))
     service = service_of(lambda: config) if is_usable else None
-    return [one.text for one in service.obstacles(in_doubt=False)] if service else ()
+    found = service.obstacles(leads=False, in_doubt=False) if service else ()
+    return [one.text for one in found]
 
 
 # --- STATE_FILE ---

@@ -105,6 +105,7 @@ def same_run(one: Controllee, other: Controllee) -> bool:
 class SupervisorLink(SupervisorPort, Protocol):
     fence_kind: str
     prelude: tuple[str, ...]
+    has_exited_cleanly: bool
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None: ...
     def adjust(self, config: Config, program: Body | None) -> None: ...

@@ -456,6 +456,7 @@ class SupervisorClient:
         self.fence_kind = ""  # namespace, cgroup, subreaper, none (a witness); "" = not ready.
         self.init_pid = 0
         self.prelude: tuple[str, ...] = ()  # The next start runs this command first.
+        self.has_exited_cleanly = False  # The last run has ended by itself, with exit code 0.
 
     # --- commands ---
 
@@ -493,6 +494,7 @@ class SupervisorClient:
         if self._program:
             self.errands.probe_as(self._program)
         self._expect(effect.deadline)
+        self.has_exited_cleanly = False
         prelude, self.prelude = {"prelude": list(self.prelude)} if self.prelude else {}, ()
         self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
 
@@ -725,6 +727,7 @@ class SupervisorClient:
         elif self._ending is None and self._term and term in self._titles:
             for output in self._outputs:
                 output.read_rest()
+            self.has_exited_cleanly = body.get("is_clean") is True
             event, stderr = ended(self._term, body), () if self._was_ended else self._stderr
             self._over(replace(event, because=with_stderr(event.because, stderr)))
 

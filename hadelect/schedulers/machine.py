@@ -1,7 +1,10 @@
 """Looks at this machine for the modules: runs a scheduler's tools, and checks disk and systemd."""
 
+import contextlib
 import os
+import pwd
 import shutil
+import stat
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -92,3 +95,34 @@ def own_unit(name: str) -> Iterator[Obstacle]:
             f"{unit} is enabled, so a reboot would start a second scheduler;"
             f" run `systemctl disable {name}; systemctl mask {name}`",
         )
+
+
+def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
+    """Return a directory that this user cannot write, or one above the first that they cannot pass.
+
+    If the mode of a directory does not allow it, the kernel is asked, because an ACL may.
+    """
+    try:
+        account = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
+    except KeyError:
+        return None
+    above = [(parent, stat.S_IXUSR, "-x") for parent in reversed(directories[0].parents)]
+    for path, bits, question in (*above, *((one, stat.S_IRWXU, "-w") for one in directories)):
+        with contextlib.suppress(OSError):
+            found = path.stat()
+            mode = found.st_mode if found.st_uid == account.pw_uid else found.st_mode << 6
+            if mode & bits != bits and _is_denied(account, question, path):
+                return path
+    return None
+
+
+def _is_denied(account: pwd.struct_passwd, question: str, path: Path) -> bool:
+    """Raises OSError, also if this process may not become that user."""
+    if account.pw_uid == 0:
+        return False
+    groups = os.getgrouplist(account.pw_name, account.pw_gid)
+    argv = (find_tool("test") or "test", question, path)
+    asked = subprocess.run(
+        argv, user=account.pw_uid, group=account.pw_gid, extra_groups=groups, check=False
+    )
+    return asked.returncode == 1

@@ -86,7 +86,7 @@ class Service(ABC):
         """Ask the scheduler as a user would."""
 
     @abstractmethod
-    def obstacles(self, *, in_doubt: bool) -> list[Obstacle]:
+    def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Look at this machine. Costly checks run only `in_doubt`: no recent answer proves them."""
 
     @abstractmethod

@@ -45,8 +45,8 @@ def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[st
     if not any(is_same(path, root) for path in (real, *real.parents) for root in roots):
         yield (
             f"STATE_FILE does not contain {real}, where {scheduler.name} keeps its state"
-            f" ({place.source}), so that is not replicated; put it into STATE_FILE on all members,"
-            " and restart the replication daemons"
+            f" ({place.source}), so that is not replicated; set that back, or move the state by"
+            " the steps in docs/admin/other-files.md"
         )
 
 

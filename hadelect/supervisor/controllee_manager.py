@@ -389,7 +389,7 @@ class ControlleeManager:
             self._report_released(tree.term, tree.stop_reason)
         elif tree.term:
             body = {"term": tree.term, "because": because, "asked": False}
-            self.report("stopped", (), **body, **tree.faults)
+            self.report("stopped", (), **body, **tree.faults, is_clean=tree.is_clean)
         elif tree.end_reason:
             self.report("warned", because=f"{tree.end_reason}: it was killed")
         tree.close()

@@ -68,6 +68,7 @@ class Init:
         self._started_at = 0
         self._daemonised = False
         self._main_is_root = True  # All other processes of the tree descend from the main one.
+        self._is_clean = False  # The main process has ended last, with exit code 0.
         self._exec_pipe = -1  # Open until exec has succeeded or failed.
         self._stopping = False
         self._deadline: Timer | None = None
@@ -249,6 +250,7 @@ class Init:
         in_grace = seconds * 1000 <= self._spec.start_grace_ms
         killed = f"SIGKILL to the processes that it left: {len(others)}"
         if not others:
+            self._is_clean = status == 0 and self._main_is_root
             self._end(f"{words} after {seconds:.1f} s")
         if self._stopping and not self._daemonised:
             self._end(f"{words}; {killed}")
@@ -275,7 +277,12 @@ class Init:
     ) -> NoReturn:
         """Send SIGKILL to everything first, then report why, then end."""
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
-        body: packets.Body = {"do": "ended", "because": because, **faults}
+        body: packets.Body = {
+            "do": "ended",
+            "because": because,
+            "is_clean": self._is_clean,
+            **faults,
+        }
         if self._kind == "namespace":
             _signal(-1, signal.SIGKILL)  # All at once: no process can escape by a fork.
             packets.send(self._channel, body)  # Now: while they die, we acknowledge no deadline.

@@ -42,7 +42,7 @@ class Tree:
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
         *("kill_loop", "kind", "mounts", "outputs", "pid", "pidfd", "state_lock"),
-        *("stop_reason", "term"),
+        *("is_clean", "stop_reason", "term"),
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
@@ -62,6 +62,7 @@ class Tree:
         self.kill_loop: KillLoop | None = None  # Set when SIGKILL is due.
         self.end_reason = ""  # In the words of the init, or of the manager.
         self.faults = packets.NO_FAULTS  # Why its start failed.
+        self.is_clean = False  # It has ended with exit code 0.
 
     def facts(self) -> packets.Body:
         """The daemon makes a fence of its own from this and the pidfd."""
@@ -95,6 +96,7 @@ class Tree:
     def on_ended(self, body: packets.Body) -> None:
         self.end_reason = packets.prose(body, "because")
         self.faults = {fault: packets.truth(body, fault) for fault in self.faults}
+        self.is_clean = body.get("is_clean") is True
         if isinstance(self.fence, ExternalFence):
             self.fence.asks_status_first = body.get("stopped") is True
 

@@ -22,3 +22,13 @@ def test_each_job_stands_below_the_start_that_lost_it():
         "  job 7  user alice  directory unknown  script /lost-jobs/7.sh on cm1",
         "T  cm2  job ids 10008 to 20007 are void; 0 lost jobs known",
     ]
+
+
+def test_jobs_that_a_restore_has_brought_back_are_not_lost():
+    entries = [
+        entry("cm1", Kind.IDS_VOID, first=5, last=10_008, jobs=2),
+        *(entry("cm1", Kind.JOB_LOST, job=job, user="", directory="", script="") for job in (6, 8)),
+        entry("cm1", Kind.IDS_VOID, first=7, last=20_008, jobs=0),
+    ]
+    first, _ = losses_in(entries)
+    assert (first["first_void_id"], [job["id"] for job in first["jobs"]]) == (7, [8])

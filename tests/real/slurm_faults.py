@@ -1,6 +1,7 @@
 """What can happen to a Slurm pool, and what its administrator does. Each removes its own fault."""
 
 import contextlib
+import re
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -207,6 +208,22 @@ def standby_misses_a_partition(judge, leader, standby):
 
 
 @fault()
+def standby_would_be_a_backup(judge, leader, standby):
+    standby.sh(f"sed -i.good '1i SlurmctldHost={leader}(10.0.0.100)' /etc/slurm/slurm.conf")
+    is_refused(judge, leader, "would not be the primary")
+    standby.sh("mv /etc/slurm/slurm.conf.good /etc/slurm/slurm.conf; sync")
+
+
+@fault(within=60)
+def wrong_owner_of_the_state(judge, leader, standby):
+    """`squeue` works, and `sbatch` fails. A move would not help."""
+    leader.sh(f"chown root: {STATE}/hash.*")
+    is_degraded(judge, f"on {leader}.*cannot save its state")
+    assert judge.cluster.controllers.leader() is leader
+    leader.sh(re.findall("`(chown [^`]*)`", leader.sh("hadelect status", code=1))[0])
+
+
+@fault()
 def own_unit_is_enabled(judge, leader, standby):
     for head in (standby, leader):
         head.sh("systemctl unmask slurmctld; systemctl enable slurmctld")
@@ -250,12 +267,26 @@ def reconfigure(judge, leader, standby):
     leader.sh("scontrol reconfigure")
 
 
+@contextlib.contextmanager
+def no_loss_is_reported(judge: Judge) -> Iterator[None]:
+    since = time.strftime("%FT%TZ", time.gmtime(time.time() + 1))
+    time.sleep(1)
+    yield
+    judge.is_served_again()
+    assert "no loss" in judge.cluster.login.sh(f"hadelect lost --since {since}")
+
+
+@fault()
+def shutdown(judge, leader, standby):
+    (pid,) = leader.pids_of("slurmctld")
+    with no_loss_is_reported(judge):
+        leader.sh("scontrol shutdown slurmctld")
+        until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
+
+
 @fault()
 def shutdown_in_a_pause(judge, leader, standby):
-    """Hadelect reports no loss."""
-    before = leader.sh("hadelect lost --format json")
-    leader.sh("hadelect pause --reason trial; scontrol shutdown slurmctld")
-    leader.wait_for("! pgrep -x slurmctld")
-    leader.sh("sleep 2; hadelect resume")
-    judge.is_served_again()
-    assert leader.sh("hadelect lost --format json") == before
+    with no_loss_is_reported(judge):
+        leader.sh("hadelect pause --reason trial; scontrol shutdown slurmctld")
+        leader.wait_for("! pgrep -x slurmctld")
+        leader.sh("sleep 2; hadelect resume")

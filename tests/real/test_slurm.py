@@ -16,6 +16,7 @@ from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+PLUGINS = "/usr/lib/*/slurm-wlm"
 SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
 
 
@@ -91,8 +92,9 @@ def test_the_drill(cluster: Cluster) -> None:
         ("mv /usr/sbin/slurmctld /root/", "mv /root/slurmctld /usr/sbin/"),
         ("echo NoSuchOption=1 >> /etc/slurm/pool.conf", "sed -i '$d' /etc/slurm/pool.conf"),
         ("chown root: /var/lib/slurm; chmod 700 /var/lib/slurm", "chmod 755 /var/lib/slurm"),
+        (f"mv {PLUGINS}/sched_backfill.so /root/", f"mv /root/sched_backfill.so {PLUGINS}/"),
     ],
-    ids=["missing program", "broken configuration", "unreadable state"],
+    ids=["missing program", "broken configuration", "unreadable state", "missing plugin"],
 )
 def test_the_drill_finds_a_broken_standby(cluster: Cluster, fault: str, repair: str) -> None:
     (standby,) = cluster.controllers.standbys()

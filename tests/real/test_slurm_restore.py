@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual
-from tests.real.judge import Judge
+from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok, among
 from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
@@ -140,3 +140,29 @@ def test_a_restore_that_is_interrupted_starts_no_slurmctld(cluster: Cluster, jud
     print(login.sh("hadelect status", code=1))
     assert not cluster.controllers.running()
     print(login.sh(advice(login, "not finished")))
+
+
+def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
+    all_ok(cluster.login)
+    leader, heads, before = cluster.controllers.leader(), cluster.heads, cluster.queue()
+    for head in (*cluster.controllers.standbys(), leader):
+        head.sh("systemctl stop hadelect-had")
+    on_all(heads, moving("systemctl stop hadelect-replication"))
+    on_all(heads, f"mv {STATE} {STATE}-moved")
+    files = "/etc/slurm/slurm.conf /etc/hadelect/hadelect.conf"
+    on_all(cluster.machines, f"sed -i 's,{STATE}$,&-moved,' {files}")
+    on_all(
+        heads,
+        moving("cd /var/lib/hadelect; mv replication replication.old; rm -f replication.note"),
+    )
+    leader.sh(moving("systemctl start hadelect-replication\nhadelect state adopt --reason moved"))
+    on_all(heads, "systemctl start hadelect-replication hadelect-had")
+    cluster.answers()
+    all_ok(cluster.login)
+    with judged(cluster, "a handover after the state was moved"):
+        cluster.login.sh("hadelect handover")
+    assert before.items() <= cluster.queue().items()
+
+
+def moving(command: str) -> str:
+    return manual.typed("other-files.md", command)

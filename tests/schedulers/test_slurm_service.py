@@ -1,6 +1,9 @@
 """What the Slurm module makes of slurm.conf, and of what stand-ins for Slurm's tools print."""
 
 import os
+import pwd
+import socket
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -15,7 +18,7 @@ from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from tests.configs import config_in
 
 ME = Address("cm1:1", "cm1", 1)
-CONF = "ClusterName=c\nSlurmctldHost=cm1\nStateSaveLocation=/\nInclude nodes.conf\n"
+CONF = "ClusterName=c\nSlurmctldHost=localhost\nStateSaveLocation=/\nInclude nodes.conf\n"
 NODES = "NodeName=n1 CPUs=4\nPartitionName=all Nodes=n1\n"
 
 
@@ -99,7 +102,7 @@ def test_silence_with_another_cause_is_unknown(head, cause):
 def test_comments_and_lines_that_name_the_host_may_differ(head, leader):
     head.write(
         "slurm.conf",
-        "# Ours.\r\n" + CONF.replace("=cm1", " = cm2").replace("ClusterName", "clustername"),
+        "# Ours.\r\n" + CONF.replace("=localhost", " = cm2").replace("ClusterName", "clustername"),
     )
     assert not head.differs_from(leader)
 
@@ -148,11 +151,17 @@ def test_which_release_reads_which(reader, oldest, too_old):
 
 def test_munge_is_tried_only_in_doubt(head):
     head.tool("munge", "echo 'Failed to access the socket' >&2; exit 6")
-    assert not [one for one in head.service.obstacles(in_doubt=False) if "munge" in one.text]
-    (found,) = [one for one in head.service.obstacles(in_doubt=True) if "munge" in one.text]
+    assert not [
+        one for one in head.service.obstacles(leads=False, in_doubt=False) if "munge" in one.text
+    ]
+    (found,) = [
+        one for one in head.service.obstacles(leads=False, in_doubt=True) if "munge" in one.text
+    ]
     assert found.severity is Severity.UNABLE
     head.write("slurm.conf", f"{CONF}AuthType=auth/slurm\n")
-    assert not [one for one in head.service.obstacles(in_doubt=True) if "munge" in one.text]
+    assert not [
+        one for one in head.service.obstacles(leads=False, in_doubt=True) if "munge" in one.text
+    ]
 
 
 def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):
@@ -214,3 +223,56 @@ def test_what_a_file_system_says_about_itself(monkeypatch, files, free_files, fl
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
     texts = [one.text for one in machine.room_for(Path("/state"), 0)]
     assert [found in text for text in texts] == [True] * bool(found)
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_primary"),
+    [
+        ("SlurmctldHost=cm1,cm2(10.0.0.100)", True),
+        ("SlurmctldHost=cm2.example.org", True),
+        ("SlurmctldHost=cm2(10.0.0.2)\nSlurmctldHost=cm1", True),
+        ("SlurmctldHost=cm1(10.0.0.100)\nSlurmctldHost=cm2(10.0.0.100)", False),
+        ("SlurmctldHost=cm1,cm2\nSlurmctldHost=cm2", False),
+        ("ControlMachine=cm1\nBackupController=cm2", False),
+        ("SlurmctldHost=cm1,cm3(10.0.0.100)", False),
+    ],
+)
+def test_slurmctld_must_be_the_primary_here(head, monkeypatch, lines, is_primary):
+    """A leader makes way for that only if it serves nobody."""
+    monkeypatch.setattr(socket, "gethostname", lambda: "cm2.example.org")
+    head.write("slurm.conf", CONF.replace("SlurmctldHost=localhost", lines))
+    found = [
+        one.severity
+        for leads, in_doubt in [(False, False), (True, False), (True, True)]
+        for one in head.service.obstacles(leads=leads, in_doubt=in_doubt)
+        if "primary" in one.text
+    ]
+    assert found == ([] if is_primary else [Severity.UNABLE, Severity.NOT_READY, Severity.UNABLE])
+
+
+def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
+    for one in (head, leader):
+        one.write("slurm.conf", f"{CONF}JobSubmitPlugins=lua\nGresTypes=gpu\n")
+    leader.write("topology.conf", "Slurm does not read this one.")
+    assert not head.differs_from(leader)
+    leader.write("job_submit.lua", "")
+    assert f"needs {leader.home}/job_submit.lua; copy" in head.differs_from(leader)
+    head.write("job_submit.lua", "")
+    assert not head.differs_from(leader)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
+def test_the_state_must_be_open_to_its_user():
+    nobody = pwd.getpwnam("nobody")
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        home = Path(name)
+        places = [home / "state", home / "state/hash.0", home / "state/missing"]
+        places[1].mkdir(parents=True)
+        assert machine.closed_directory("nobody", places) == home
+        home.chmod(0o711)
+        assert machine.closed_directory("nobody", places) == places[0]
+        os.chown(places[0], nobody.pw_uid, 0)
+        assert machine.closed_directory("nobody", places) == places[1]
+        os.chown(places[1], 0, nobody.pw_gid)
+        places[1].chmod(0o770)
+        assert machine.closed_directory("nobody", places) is None

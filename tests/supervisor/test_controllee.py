@@ -215,6 +215,13 @@ def test_exit_0_alone(had: Had) -> None:
     had.order("start", term=1, for_ms=30_000)
     ended = had.expect("ControlleeChanged", state="stopped")
     assert "exit code 0" in ended["because"]
+    assert ended["is_clean"]
+
+
+def test_a_crash_is_no_clean_exit(had: Had) -> None:
+    had.ready(controllee={"argv": ["/bin/false"]})
+    had.order("start", term=1, for_ms=30_000)
+    assert not had.expect("ControlleeChanged", state="stopped")["is_clean"]
 
 
 def test_crash_with_others_left(had: Had) -> None:

@@ -35,6 +35,7 @@ LONGEST_TEXT = 300  # Of a user's name or directory in the history.
 
 class Supervisor(Protocol):
     prelude: tuple[str, ...]  # The next start runs this command first.
+    has_exited_cleanly: bool  # The last run has ended by itself, with exit code 0.
 
     @property
     def errands(self) -> ErrandPort: ...
@@ -66,7 +67,6 @@ class ErrandDeps:
     publish: Callable[[], None]  # Tells the other members of the ledger's newest entry.
     history: Path
     has_own_probe: Callable[[], bool]  # The administrator has set <X>_CHECK.
-    is_paused: Callable[[], bool]
 
 
 class ServiceErrands:
@@ -159,9 +159,9 @@ class ServiceErrands:
     async def _last_save(self, began: float | None, ended: float) -> Counter | None:
         """Return the counter if the scheduler has saved its state since its planned stop began.
 
-        In a pause the administrator may shut it down by its own command. It then saves everything.
+        The administrator may also shut it down by its own command. It then saves everything.
         """
-        if began is None and not self._deps.is_paused():
+        if began is None and not self._supervisor.has_exited_cleanly:
             return None
         counter = await self._step("reading the job ids", self._deps.service.counter)
         if counter is None:

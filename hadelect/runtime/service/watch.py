@@ -96,7 +96,6 @@ class ServiceWatch(Observer):
             self._publish,
             self._deps.config().state_dir / history.FILE,
             self._has_own_probe,
-            lambda: bool(self._driver.rules.paused),
         )
         self.errands = ServiceErrands(deps, supervisor)
         self._publish()
@@ -211,7 +210,7 @@ class ServiceWatch(Observer):
     def _look(self) -> Look:
         """This runs in a thread."""
         service, runs_on, leaders = self._service, self._runs_on, self._leaders
-        obstacles = tuple(service.obstacles(in_doubt=not self._is_served()))
+        obstacles = tuple(service.obstacles(leads=self._leads, in_doubt=not self._is_served()))
         if self._driver.rules.never_leads:
             return Look(obstacles)
         facts = service.facts(leads=self._leads)
@@ -284,7 +283,7 @@ class ServiceWatch(Observer):
 
     async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
         """Return what this standby lacks now, and why it gets no answer from the scheduler."""
-        looking = call(partial(self._service.obstacles, in_doubt=True), CHECK_SECONDS)
+        looking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
         obstacles, facts, answer = await asyncio.gather(
             looking, self.own_facts(), self._ask(CHECK_SECONDS)
         )

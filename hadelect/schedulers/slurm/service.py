@@ -16,6 +16,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, SlurmConf, number_in
+from hadelect.schedulers.slurm.fitness import named_files, unwritable_state, wrong_role
 from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
@@ -25,7 +26,8 @@ SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish befo
 LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
-RELEASE = "release"  # This fact is not the name of a file.
+# All other facts are the digests of slurm.conf and of the files that it includes.
+RELEASE, FILES = "release", "further files"
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
 # A node in one of these states is not touched. The flags are in `sinfo -O StateComplete`.
@@ -116,14 +118,22 @@ class SlurmService(Service):
 
     # --- Could this member serve? ---
 
-    def obstacles(self, *, in_doubt: bool) -> list[Obstacle]:
+    def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
+        """A leader that serves is not moved for a line that its slurmctld has not read. Nor is it
+        moved for the owner of its state, because the successor would get the same one.
+        """
         found = list(own_unit("slurmctld"))
         if self._config().witness:
             return found
         conf = self._last_conf()
-        if conf is not None and (state := self._state(conf)).is_dir():
-            saved = sum(one.stat().st_size for one in state.glob("*_state"))
-            found += room_for(state, saved)
+        if conf is not None:
+            state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
+            found += [Obstacle(grave, text) for text in unwritable_state(conf, state)]
+            found += [
+                Obstacle(Severity.UNABLE if in_doubt else grave, text) for text in wrong_role(conf)
+            ]
+            if state.is_dir():
+                found += room_for(state, sum(one.stat().st_size for one in state.glob("*_state")))
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
@@ -144,7 +154,10 @@ class SlurmService(Service):
         if not (leads and self._release[1]):
             self._read_release()
         release = ((RELEASE, self._release[1]),) if self._release[1] else ()
-        return (*release, *(conf.digests if conf else ()))
+        if conf is None:
+            return release
+        files = "\n".join(str(path) for path in named_files(conf) if os.path.exists(path))  # noqa: PTH110 - It never raises.
+        return (*release, *conf.digests, *([(FILES, files)] if files else ()))
 
     def _conf_or_none(self) -> SlurmConf | None:
         try:
@@ -166,6 +179,7 @@ class SlurmService(Service):
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
         ours, theirs = dict(own), dict(leaders)
         our_release, their_release = ours.pop(RELEASE, ""), theirs.pop(RELEASE, "")
+        our_files, their_files = (one.pop(FILES, "").splitlines() for one in (ours, theirs))
         if our_release == NOT_INSTALLED:
             return f"{self._program.argv[0]} is missing; install the Slurm of {leader}"
         if our_release and their_release[:1].isdigit() and not can_read(our_release, their_release):
@@ -181,7 +195,9 @@ class SlurmService(Service):
                 f"its {', '.join(differing)} differs from that of {leader}, and a move could end"
                 " running jobs; give all head nodes the same files"
             )
-        return ""
+        names = {Path(path).name for path in our_files}
+        missing = ", ".join(path for path in their_files if Path(path).name not in names)
+        return missing and f"slurm.conf needs {missing}; copy that from {leader}"
 
     # --- A planned stop ---
 

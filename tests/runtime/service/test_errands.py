@@ -19,7 +19,7 @@ class Leader:
     def __init__(self, home):
         self.state, head = State(home), Head(home / "head")
         head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
-        self.is_paused, self.heard, self._ran = False, [], []
+        self.heard, self._ran = [], []
         self.ledger = Ledger(home, self.heard.append)
         (home / "history").touch()
         deps = ErrandDeps(
@@ -29,9 +29,10 @@ class Leader:
             publish=lambda: None,
             history=home / "history",
             has_own_probe=lambda: False,
-            is_paused=lambda: self.is_paused,
         )
-        self.supervisor = SimpleNamespace(prelude=(), errands=SimpleNamespace(run=self._ran.append))
+        self.supervisor = SimpleNamespace(
+            prelude=(), has_exited_cleanly=False, errands=SimpleNamespace(run=self._ran.append)
+        )
         self.errands = ServiceErrands(deps, self.supervisor)
 
     async def hook(self, kind):
@@ -77,16 +78,16 @@ async def test_a_planned_stop_counts_only_if_the_jobs_were_saved(leader, saved):
 
 
 @pytest.mark.parametrize(
-    ("is_paused", "saved", "skips"),
+    ("is_clean", "saved", "skips"),
     [
         (True, ("job_state", "part_state"), False),
         (True, ("job_state",), True),
         (False, ("job_state", "part_state"), True),
     ],
-    ids=["a shutdown in a pause", "a crash in a pause", "an end that nobody ordered"],
+    ids=["a shutdown", "a shutdown that could not save", "a crash just after a save"],
 )
-async def test_an_end_without_hadelect(leader, is_paused, saved, skips):
-    leader.is_paused = is_paused
+async def test_an_end_without_hadelect(leader, is_clean, saved, skips):
+    leader.supervisor.has_exited_cleanly = is_clean
     leader.saves(*saved)
     assert await leader.has_skipped() == skips
 
