@@ -5,7 +5,7 @@
 | Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
 | Are users served now? | `ask` |
 | How is the scheduler stopped? | `before_stop`, `after_stop` |
-| What must be repaired after an unplanned end, and what was lost? | `plan_start`, `after_repair` |
+| What must be repaired after an unplanned end, and what was lost? | `plan_start`, `clean_up` |
 
 Every method may block. The daemon calls it in a thread, and an error in it is only a warning.
 """
@@ -121,5 +121,5 @@ class Service(ABC):
         """Plan a start. The pool knows that all ids before `given` were used; 0 means none."""
 
     @abstractmethod
-    def after_repair(self) -> str:
-        """Clean up when the scheduler has served for a while. Return what failed, or ""."""
+    def clean_up(self) -> str:
+        """Clean up when the scheduler serves again after trouble. Return what failed, or ""."""

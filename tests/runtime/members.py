@@ -81,6 +81,7 @@ class StandInSupervisor:
         self._hear(SupervisorReady(self.secret_hash))
 
     fence_kind = "namespace"
+    has_exited_cleanly = False
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
         self.peers = list(addresses)

@@ -9,6 +9,7 @@
 
 import asyncio
 import contextlib
+import math
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
@@ -47,7 +48,7 @@ from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 from hadelect.supervisor import linux
 
 CHECK_SECONDS = 5.0  # A question before a planned move may take this long.
-RECENT_LOSS_SECONDS = 600  # A leader that follows within this time cleans up once more.
+RECENT_SECONDS = 600  # A leader cleans up after a loss or a failed question of this age.
 
 
 @frozen_struct
@@ -82,6 +83,7 @@ class ServiceWatch(Observer):
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end with that run.
         self._killing: asyncio.Task[None] | None = None
         self._threads = ThreadWatch(0)
+        self._trouble_at = -math.inf  # When something last called for a clean-up.
         self._findings = Findings(deps.timing)
         self._leaders: tuple[Name, Facts] | None = None  # These are kept while no leader is heard.
         self._has_news = asyncio.Event()  # The next look shall not wait.
@@ -171,7 +173,9 @@ class ServiceWatch(Observer):
             answer, now = await self._ask(), time.monotonic()
             was_unserved = self._findings.unserved(now)
             self._findings.note(now, answer)
-            if answer.outcome is Outcome.DONE:
+            if answer.outcome is not Outcome.DONE:
+                self._trouble_at = now
+            else:
                 if was_unserved or not has_served:
                     self._has_news.set()
                 if self._leads and not has_served and self.errands is not None:
@@ -308,19 +312,24 @@ class ServiceWatch(Observer):
     # --- On the leader ---
 
     async def _clean_up(self) -> None:
-        """Repeat the module's clean-up after an unplanned end until it has succeeded."""
-        is_recent = time.time() - self.ledger.newest.lost_at < RECENT_LOSS_SECONDS
-        if not (is_recent or (self.errands is not None and self.errands.follows_crash)):
-            return
-        while not self._is_served():  # noqa: ASYNC110 - The last answer is no event.
-            await asyncio.sleep(self._timing.look / 5)
+        """Run the module's clean-up after an unplanned end, and after a question that has failed.
+
+        A scheduler that refused our question may also have refused the news that a job has ended.
+        """
+        is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
+        if is_recent or (self.errands is not None and self.errands.follows_crash):
+            self._trouble_at = time.monotonic()
         told = ""
         while True:
+            await asyncio.sleep(self._timing.look)
+            if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
+                continue
             await asyncio.sleep(self._timing.clean_up)
-            failure = str(await call(self._service.after_repair, seconds=None))
-            if not failure:
-                return
-            if failure != told:
+            self._trouble_at = -math.inf
+            failure = str(await call(self._service.clean_up, seconds=None))
+            if failure:
+                self._trouble_at = time.monotonic()
+            if failure not in ("", told):
                 told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
                 self._driver.hear(ServiceLogged(warning, warning=True))
 

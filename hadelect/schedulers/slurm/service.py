@@ -262,7 +262,7 @@ class SlurmService(Service):
         )
         return planner.plan(given, is_unplanned=is_unplanned)
 
-    def after_repair(self) -> str:
+    def clean_up(self) -> str:
         """Undo what the lost seconds have done to the nodes. One command does both:
 
         1. A job that ended in those seconds is RUNNING in the state. slurmctld ignores that it is
