@@ -194,12 +194,15 @@ class Init:
         if self._stopping:
             return
         self._stopping = True
+        self._send_stop_signal()
+        timeout = self._spec.stop_timeout_ms
+        self._loop.after(timeout, lambda: self._end(f"SIGKILL: it did not stop in {timeout} ms"))
+
+    def _send_stop_signal(self) -> None:
         others = self._others() if self._daemonised else [self._main_pid]
         for number in (self._spec.stop_signal, signal.SIGCONT):  # A stopped process must wake up.
             for pid in others:
                 _signal(pid, number)
-        timeout = self._spec.stop_timeout_ms
-        self._loop.after(timeout, lambda: self._end(f"SIGKILL: it did not stop in {timeout} ms"))
 
     # --- Events of the tree ---
 
@@ -210,6 +213,8 @@ class Init:
         self._exec_pipe = -1
         if data:
             self._end(explain_exec_error(self._spec, data), exec_failed=True)
+        if self._stopping:  # Before its exec, the process has ignored the signal.
+            self._send_stop_signal()
         self._report_main("started")
 
     def _on_no_exec(self) -> None:

@@ -64,6 +64,17 @@ def test_killed_while_it_waits(had: Had) -> None:
     assert had.expect_up(1)["pid"] != warm
 
 
+def test_a_stop_before_the_exec_reaches_the_scheduler(had: Had) -> None:
+    """The waiting process is held up, so the stop signal comes while it still ignores signals."""
+    had.ready(controllee={"stop_timeout": 600.0})
+    warm = waits(had)
+    until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
+    had.kill(warm, signal.SIGSTOP)
+    had.order("start", term=1, for_ms=600_000)
+    had.order("stop", term=1, kill=False)
+    had.expect("ControlleeChanged", state="stopped", asked=True)
+
+
 def test_signals_while_it_waits(had: Had) -> None:
     """A service manager's signals to the whole group do not end it; the scheduler hears them."""
     had.ready()
