@@ -194,7 +194,7 @@ def test_which_nodes_are_touched_after_a_repair(head):
         n6 idle+drain 1700000000 Duplicate jobid"""
     head.tool("sinfo", f'echo "{rows}"')
     head.tool("scontrol", f'echo "$@" > {head.home}/typed')
-    assert head.service.clean_up() == ""
+    assert head.service.clean_up(is_first=True) == ""
     assert (head.home / "typed").read_text() == "update NodeName=n1,n4,n5 State=UNDRAIN\n"
 
 

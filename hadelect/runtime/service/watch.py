@@ -315,21 +315,23 @@ class ServiceWatch(Observer):
         """Run the module's clean-up after an unplanned end, and after a question that has failed.
 
         A scheduler that refused our question may also have refused the news that a job has ended.
+        Some harm shows only later, so the clean-up is repeated for some minutes.
         """
         is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
         if is_recent or (self.errands is not None and self.errands.follows_crash):
             self._trouble_at = time.monotonic()
-        told = ""
+        told, cleaned = "", -math.inf  # The last clean-up was for the trouble of this time.
         while True:
             await asyncio.sleep(self._timing.look)
-            if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
+            trouble_at = self._trouble_at
+            if time.monotonic() - trouble_at > RECENT_SECONDS or not self._is_served():
                 continue
             await asyncio.sleep(self._timing.clean_up)
-            self._trouble_at = -math.inf
-            failure = str(await call(self._service.clean_up, seconds=None))
-            if failure:
-                self._trouble_at = time.monotonic()
-            if failure not in ("", told):
+            clean_up = partial(self._service.clean_up, is_first=trouble_at != cleaned)
+            failure = str(await call(clean_up, seconds=None))
+            if not failure:
+                cleaned = trouble_at
+            elif failure != told:
                 told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
                 self._driver.hear(ServiceLogged(warning, warning=True))
 

@@ -262,21 +262,21 @@ class SlurmService(Service):
         )
         return planner.plan(given, is_unplanned=is_unplanned)
 
-    def clean_up(self) -> str:
+    def clean_up(self, *, is_first: bool) -> str:
         """Undo what the lost seconds have done to the nodes. One command does both:
 
         1. A job that ended in those seconds is RUNNING in the state. slurmctld ignores that it is
            missing when the nodes register after its start, and asks again only after half an hour.
            UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at once.
-        2. A job that started in those seconds is PENDING in the state. If slurmctld starts it again
-           on the same node, Slurm drains that node, although nothing is wrong with it.
+        2. A job that started in those seconds is PENDING in the state. Whenever slurmctld starts it
+           again on the same node, Slurm drains that node, although nothing is wrong with it.
         """
         listed = self._run(
             "sinfo",
             "--noheader",
             "--Node",
             "--all",
-            "--states=alloc,mix,comp,drain",
+            "--states=drain,alloc,mix,comp" if is_first else "--states=drain",
             "--Format=NodeList:300,StateComplete:200,TimeStamp:30,Reason:100",
         )
         rows = (line.split(maxsplit=3) for line in listed.output.splitlines())
@@ -286,7 +286,7 @@ class SlurmService(Service):
             names = ",".join(nodes[start : start + NODES_AT_ONCE])
             runs.append(self._run("scontrol", "update", f"NodeName={names}", "State=UNDRAIN"))
         failed = next((ran for ran in runs if ran.code != 0), None)
-        return f"jobs that have ended may stay RUNNING: {failed.complaint}" if failed else ""
+        return f"jobs may stay RUNNING, and nodes drained: {failed.complaint}" if failed else ""
 
 
 def _needs_undrain(state: str, drained_at: str, reason: str) -> bool:

@@ -17,7 +17,7 @@ FAST = Timing(ask=0.5, look=0.02, clean_up=0.02)
 class Module(Service):
     def __init__(self):
         self.answers, self.failures, self.next_id = [], [], 100
-        self.clean_ups = 0
+        self.clean_ups = []
         self.error = None
 
     def ask(self, *, leads):
@@ -49,8 +49,8 @@ class Module(Service):
     def plan_start(self, given, *, is_unplanned):
         return StartPlan(given)
 
-    def clean_up(self):
-        self.clean_ups += 1
+    def clean_up(self, *, is_first):
+        self.clean_ups.append(is_first)
         return self.failures.pop(0) if self.failures else ""
 
 
@@ -74,11 +74,12 @@ def report(running):
     return running.member.driver.state.service
 
 
-async def test_a_clean_up_follows_a_failed_question_until_it_succeeds(module, leader):
-    assert module.clean_ups == 0
+async def test_a_clean_up_follows_a_failed_question_and_is_repeated(module, leader):
+    assert not module.clean_ups
     module.failures.append("sinfo has failed")
     module.answers.append(Answer(Outcome.UNKNOWN, "authentication error"))
-    await until(lambda: module.clean_ups == 2)
+    await until(lambda: len(module.clean_ups) >= 3)
+    assert module.clean_ups[:3] == [True, True, False]
 
 
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
