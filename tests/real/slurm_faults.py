@@ -208,6 +208,17 @@ def standby_misses_a_partition(judge, leader, standby):
 
 
 @fault()
+def standby_misses_a_program(judge, leader, standby):
+    heads, lines = [leader, standby], "PrologSlurmctld=/opt/pro\nEpilogSlurmctld=/opt/epi"
+    on_all(heads, f"cp /bin/true /opt/pro; echo '{lines}' >> /etc/slurm/pool.conf")
+    leader.sh("cp /bin/true /opt/epi")
+    is_refused(judge, leader, "needs /opt/epi; copy")
+    standby.sh("cp /bin/true /opt/epi")
+    all_ok(leader)
+    on_all(heads, "sed -i /logSlurmctld/d /etc/slurm/pool.conf; rm /opt/pro /opt/epi; sync")
+
+
+@fault()
 def standby_would_be_a_backup(judge, leader, standby):
     standby.sh(f"sed -i.good '1i SlurmctldHost={leader}(10.0.0.100)' /etc/slurm/slurm.conf")
     is_refused(judge, leader, "would not be the primary")

@@ -79,6 +79,13 @@ def story(
             head.boot()
 
 
+@pytest.fixture
+def harmless(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
+    """The judge watches the whole story, and no job may be lost."""
+    with judged(cluster, request.node.name):
+        yield
+
+
 def test_the_drill(cluster: Cluster) -> None:
     with story(cluster, "drill", may_lose_seconds=0) as (leader, judge):
         print(cluster.login.sh("hadelect drill --yes"))
@@ -107,6 +114,7 @@ def test_the_drill_finds_a_broken_standby(cluster: Cluster, fault: str, repair: 
         standby.sh(f"{repair}; {re.findall('`(hadelect retry [^`]*)`', printed)[0]}")
 
 
+@pytest.mark.usefixtures("harmless")
 def test_certificates_are_renewed_without_a_move(cluster: Cluster) -> None:
     """Afterwards a standby connects anew, with its new one."""
     first, leader = cluster.heads[0], cluster.controllers.leader()
@@ -184,6 +192,7 @@ def test_both_heads_lose_power(cluster: Cluster) -> None:
     ],
     ids=["unknown option", "other port", "no munge"],
 )
+@pytest.mark.usefixtures("harmless")
 def test_the_probe_does_not_blame_slurmctld(cluster: Cluster, mistake: str, repair: str) -> None:
     leader = cluster.controllers.leader()
     assert leader.tried(PROBE).returncode == 0
@@ -193,6 +202,7 @@ def test_the_probe_does_not_blame_slurmctld(cluster: Cluster, mistake: str, repa
     leader.wait_for(PROBE)
 
 
+@pytest.mark.usefixtures("harmless")
 def test_a_mistake_that_stays_in_slurm_conf(cluster: Cluster) -> None:
     """With the probe as hadelect runs it, only more often."""
     leader = cluster.controllers.leader()
@@ -207,6 +217,7 @@ def test_a_mistake_that_stays_in_slurm_conf(cluster: Cluster) -> None:
     assert leader.sh("pgrep -ox slurmctld") == pids
 
 
+@pytest.mark.usefixtures("harmless")
 def test_the_monitors_mail_arrives(cluster: Cluster) -> None:
     """Exim delivers it after the monitor has ended."""
     login, (standby,) = cluster.login, cluster.controllers.standbys()
@@ -218,6 +229,7 @@ def test_the_monitors_mail_arrives(cluster: Cluster) -> None:
     all_ok(standby)
 
 
+@pytest.mark.usefixtures("harmless")
 def test_the_probe_finds_a_hung_slurmctld(cluster: Cluster) -> None:
     """This is the script for pools without HAD_SCHEDULER. In a pause, hadelect ends nothing."""
     leader = cluster.controllers.leader()

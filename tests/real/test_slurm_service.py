@@ -2,9 +2,11 @@
 
 import pytest
 
-from tests.real.slurm_faults import FAULTS, judged_pool
+from tests.real.slurm_faults import FAULTS, is_degraded, judged_pool
 
 TRIALS = {"power_loss": 5, "handover": 5}
+GET = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
+FETCH = f"python3 -c '{GET}' http://127.0.0.1:9460"
 
 
 @pytest.fixture(scope="module")
@@ -27,6 +29,18 @@ def test_users_are_served_again(judge, cluster, fault):
             fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
         print(f"{fault.name}: {outages[-1]}")
     assert max(outage.unserved for outage in outages) <= fault.within
+
+
+def test_page_metrics_and_check_pool_agree_with_status(judge, cluster):
+    (standby,), login = cluster.controllers.standbys(), cluster.login
+    with judge.fault([], may_lose=False):
+        standby.sh("systemctl stop munge")
+        is_degraded(judge, "munge does not work")
+        assert "munge does not work" in login.sh("hadelect check pool", code=1)
+        assert "munge does not work" in login.sh(f"{FETCH}/status.json")
+        login.wait_for(f"{FETCH}/metrics | grep '^hadelect_pool_status.* 1'", 10)
+        standby.sh("systemctl start munge")
+    login.wait_for(f"{FETCH}/metrics | grep '^hadelect_pool_status.* 0'", 10)
 
 
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):

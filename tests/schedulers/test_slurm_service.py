@@ -11,6 +11,7 @@ import pytest
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
+from hadelect.runtime.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.slurm.service import can_read
@@ -53,7 +54,7 @@ class Head:
         (self.home / name).chmod(0o755)
 
     def differs_from(self, leader):
-        facts = leader.service.facts(leads=True)
+        facts = take_facts(put_facts(leader.service.facts(leads=True)))
         return self.service.difference(self.service.facts(leads=False), facts, "cm2")
 
 
@@ -257,7 +258,9 @@ def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
     assert not head.differs_from(leader)
     leader.write("job_submit.lua", "")
     assert f"needs {leader.home}/job_submit.lua; copy" in head.differs_from(leader)
-    head.write("job_submit.lua", "")
+    for one in (head, leader):
+        one.write("job_submit.lua", "")
+        one.write("gres.conf", "")
     assert not head.differs_from(leader)
 
 

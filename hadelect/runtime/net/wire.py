@@ -553,7 +553,7 @@ def put_service(report: core.ServiceReport) -> pb.ServiceReport:
 
 
 def put_facts(facts: core.Facts) -> list[pb.ServiceFact]:
-    return [pb.ServiceFact(name=put_words(name), value=value) for name, value in facts]
+    return [pb.ServiceFact(name=put_words(name), value=put_words(value)) for name, value in facts]
 
 
 def put_words(text: str) -> str:

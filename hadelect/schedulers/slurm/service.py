@@ -15,7 +15,7 @@ from hadelect.core.messages import Facts
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
-from hadelect.schedulers.slurm.conf import DEFAULT_STATE, SlurmConf, number_in
+from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
 from hadelect.schedulers.slurm.fitness import named_files, unwritable_state, wrong_role
 from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
 from hadelect.schedulers.slurm.program import Slurmctld
@@ -26,8 +26,9 @@ SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish befo
 LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
-# All other facts are the digests of slurm.conf and of the files that it includes.
-RELEASE, FILES = "release", "further files"
+# The facts are the release, the path of each further file that slurm.conf needs, and the digests of
+# slurm.conf and of the files that it includes.
+RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
 # A node in one of these states is not touched. The flags are in `sinfo -O StateComplete`.
@@ -156,8 +157,8 @@ class SlurmService(Service):
         release = ((RELEASE, self._release[1]),) if self._release[1] else ()
         if conf is None:
             return release
-        files = "\n".join(str(path) for path in named_files(conf) if os.path.exists(path))  # noqa: PTH110 - It never raises.
-        return (*release, *conf.digests, *([(FILES, files)] if files else ()))
+        files = filter(os.path.exists, named_files(conf)[:MOST_FILES])
+        return (*release, *conf.digests, *((NEEDS + path.name, str(path)) for path in files))
 
     def _conf_or_none(self) -> SlurmConf | None:
         try:
@@ -177,9 +178,11 @@ class SlurmService(Service):
             self._release = (identity, named[0]) if named else ((0, 0), "")
 
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
-        ours, theirs = dict(own), dict(leaders)
+        ours, theirs = (
+            {name: value for name, value in facts if not name.startswith(NEEDS)}
+            for facts in (own, leaders)
+        )
         our_release, their_release = ours.pop(RELEASE, ""), theirs.pop(RELEASE, "")
-        our_files, their_files = (one.pop(FILES, "").splitlines() for one in (ours, theirs))
         if our_release == NOT_INSTALLED:
             return f"{self._program.argv[0]} is missing; install the Slurm of {leader}"
         if our_release and their_release[:1].isdigit() and not can_read(our_release, their_release):
@@ -195,8 +198,8 @@ class SlurmService(Service):
                 f"its {', '.join(differing)} differs from that of {leader}, and a move could end"
                 " running jobs; give all head nodes the same files"
             )
-        names = {Path(path).name for path in our_files}
-        missing = ", ".join(path for path in their_files if Path(path).name not in names)
+        needed = {name: path for name, path in leaders if name.startswith(NEEDS)}
+        missing = ", ".join(path for name, path in needed.items() if name not in dict(own))
         return missing and f"slurm.conf needs {missing}; copy that from {leader}"
 
     # --- A planned stop ---
