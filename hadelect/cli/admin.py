@@ -246,14 +246,16 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """`reply` if the scheduler of `started` still runs in a moment, else what became of it."""
+    """Return `reply` if the scheduler of `started` runs in a moment, else what became of it.
+
+    The member that we ask may not have heard of the start yet, so only its last answer counts.
+    """
     until, now = boottime() + STAYS_SECONDS, started
-    while _same_run(now, started):
-        if boottime() >= until:
-            return reply
+    while _same_run(now, started) and boottime() < until:
         await asyncio.sleep(RETRY_SECONDS)
         now = _leader(await ask(pool)) or now
-    return _ended_again(started.member, now)
+    runs = _same_run(now, started) and now.controllee.state == RUNNING
+    return reply if runs else _ended_again(started.member, now)
 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
@@ -268,8 +270,7 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
 
 def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
     """The pid does not tell: one that becomes a daemon changes it."""
-    same = now.controllee.restarts == started.controllee.restarts and now.member == started.member
-    return same and now.controllee.state == RUNNING
+    return now.controllee.restarts == started.controllee.restarts and now.member == started.member
 
 
 def _too_late(now: MemberStatus | None) -> CommandReply:

@@ -229,7 +229,7 @@ class HistorySource(ABC):
         if self._damaged:
             yield (
                 f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; a power cut can"
-                " leave such a line; if a newer hadelect has written it, install that release"
+                " leave such a line; if it was written by a newer hadelect, install that release"
             )
             self._damaged = 0
 

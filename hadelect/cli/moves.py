@@ -51,9 +51,10 @@ def _gaps(
         return None, None
     earlier = [run for run in runs if run.begin < span.begin]
     last = earlier[-1] if earlier else before
-    if not (last.exact or last.heard):
+    ended_before = last.last.ended_before if last.last else 0.0
+    if not (last.exact or last.heard) or ended_before is None:
         return None, None
-    end = last.end - (last.last.ended_before if last.last else 0.0)
+    end = last.end - ended_before
     serves = (one.at for one in ordered if one.kind is Mark.SERVES and one.member == span.member)
     served = next((at for at in serves if first.begin <= at <= span.end), None)
     return round(max(0.0, first.begin - end), 3), served and round(max(0.0, served - end), 3)

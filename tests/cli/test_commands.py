@@ -112,6 +112,21 @@ def test_a_controllee_that_ends_again(
     assert f"`hadelect history --member {leader}` says why" in answer.err
 
 
+def test_a_restart_of_which_the_asked_member_hears_late(pool: Pool, hadelect: Terminal) -> None:
+    one = pool.names[0]
+    member = pool.member(healthy(pool.names, one))
+
+    def restart(_: object) -> CommandReply:
+        stale = healthy(pool.names, one)
+        stale.members[0].controllee.state = "starting"
+        member.change(stale)
+        threading.Timer(0.2, member.change, [healthy(pool.names, one)]).start()
+        return CommandReply(ok=True, text="it runs", leader=one)
+
+    member.on_restart = restart
+    assert hadelect("restart").code == 0
+
+
 def test_a_handover_that_came_back(pool: Pool, hadelect: Terminal) -> None:
     """The scheduler failed there so soon that the old leader leads again when we look."""
     one, two, _ = pool.names

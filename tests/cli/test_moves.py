@@ -111,3 +111,13 @@ def test_failed_starts_on_another_member_belong_to_the_gap() -> None:
     ]
     found = moves_in(ordered, Answers(200, frozenset({"cm1", "cm2"}), {}))
     assert [move["gap_seconds"] for move in found] == [None, None, 1.5]
+
+
+def test_an_older_leader_has_not_written_when_its_scheduler_ended() -> None:
+    day = lived("story_handover")
+    older = [
+        {**entry, "event": {key: one for key, one in entry["event"].items() if key != "ended_ms"}}
+        for entry in day.entries
+    ]
+    found = moves_in(milestones(older), Answers(day.present.now, day.present.answered, {}))
+    assert {move["gap_seconds"] for move in found} == {None}

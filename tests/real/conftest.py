@@ -46,8 +46,8 @@ def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
     """A failed story shows the end of each machine's journal."""
     try:
         return (yield)
-    except Exception:
+    except Exception as error:
         for fixture in item.funcargs.values():
             for machine in [one for one in getattr(fixture, "machines", ()) if one.init]:
-                print(f"--- {machine} ---\n{machine.tried(JOURNAL).stdout}")
+                error.add_note(f"--- {machine} ---\n{machine.tried(JOURNAL).stdout}")
         raise

@@ -157,6 +157,7 @@ def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
     )
     leader.sh(moving("systemctl start hadelect-replication\nhadelect state adopt --reason moved"))
     on_all(heads, "systemctl start hadelect-replication hadelect-had")
+    leader.sh(moving("hadelect state accept --accept-loss --reason moved"))
     cluster.answers()
     all_ok(cluster.login)
     with judged(cluster, "a handover after the state was moved"):

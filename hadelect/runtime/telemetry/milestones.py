@@ -101,7 +101,9 @@ class Milestone:
     other: str = ""
     doubt: float = 0.0  # Seconds by which `at` may be wrong: its clock was corrected meanwhile.
     operator: str = ""
-    ended_before: float = 0.0  # A leader's scheduler had ended this many seconds before it left.
+    # A leader's scheduler had ended this many seconds before it left. Releases before 0.4.0 did not
+    # write that down, which gives None.
+    ended_before: float | None = 0.0
 
 
 @frozen_struct
@@ -132,6 +134,7 @@ def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
         return None
     mark, other = found
     reason = _text(fields.get("because")) if mark is Mark.LEADS else ""
+    is_older = kind is Kind.RESIGNED and "ended_ms" not in fields
     return Milestone(
         at=min(at - source.ahead, source.now) - _seconds(fields.get("silence_ms")),
         member=source.member,  # What a line claims does not count.
@@ -142,7 +145,7 @@ def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
         other=_text(fields.get(other))[:LONGEST_NAME],
         doubt=source.doubt,
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
-        ended_before=_seconds(fields.get("ended_ms")),
+        ended_before=None if is_older else _seconds(fields.get("ended_ms")),
     )
 
 
