@@ -67,4 +67,4 @@ async def test_lines_of_a_newer_release_are_named(tmp_path: Path) -> None:
     (said,) = source.new_warnings()
     assert "2 damaged lines skipped" in said
     assert "written by a newer hadelect" in said
-    assert "install the release that wrote it" in said
+    assert "install that release" in said
