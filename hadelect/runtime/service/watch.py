@@ -315,22 +315,23 @@ class ServiceWatch(Observer):
         """Run the module's clean-up after an unplanned end, and after a question that has failed.
 
         A scheduler that refused our question may also have refused the news that a job has ended.
-        Some harm shows only later, so the clean-up is repeated for some minutes.
+        Some harm shows only later, so the clean-up is repeated for some minutes. A new process, as
+        after `scontrol reconfigure`, may have been too young for it, so it then begins anew.
         """
         is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
         if is_recent or (self.errands is not None and self.errands.follows_crash):
             self._trouble_at = time.monotonic()
-        told, cleaned = "", -math.inf  # The last clean-up was for the trouble of this time.
+        told, cleaned = "", (-math.inf, 0)  # The last clean-up was for this trouble and process.
         while True:
             await asyncio.sleep(self._timing.look)
-            trouble_at = self._trouble_at
-            if time.monotonic() - trouble_at > RECENT_SECONDS or not self._is_served():
+            if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
                 continue
+            occasion = (self._trouble_at, self._driver.state.controllee.pid)
             await asyncio.sleep(self._timing.clean_up)
-            clean_up = partial(self._service.clean_up, is_first=trouble_at != cleaned)
+            clean_up = partial(self._service.clean_up, is_first=occasion != cleaned)
             failure = str(await call(clean_up, seconds=None))
             if not failure:
-                cleaned = trouble_at
+                cleaned = occasion
             elif failure != told:
                 told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
                 self._driver.hear(ServiceLogged(warning, warning=True))

@@ -4,7 +4,8 @@ from functools import partial
 
 import pytest
 
-from hadelect.core.vocabulary import Outcome
+from hadelect.core.events import ControlleeChanged
+from hadelect.core.vocabulary import ControlleeState, Outcome
 from hadelect.runtime import member
 from hadelect.runtime.service.findings import Timing
 from hadelect.runtime.service.watch import WatchDeps
@@ -80,6 +81,14 @@ async def test_a_clean_up_follows_a_failed_question_and_is_repeated(module, lead
     module.answers.append(Answer(Outcome.UNKNOWN, "authentication error"))
     await until(lambda: len(module.clean_ups) >= 3)
     assert module.clean_ups[:3] == [True, True, False]
+
+
+async def test_the_clean_up_begins_anew_in_a_new_process(module, leader):
+    module.answers.append(Answer(Outcome.FAILED, "timed out"))
+    await until(lambda: False in module.clean_ups)
+    term = leader.supervisor.running
+    leader.member.hear(ControlleeChanged(term, ControlleeState.RUNNING, pid=4999))
+    await until(lambda: module.clean_ups.count(True) == 2)
 
 
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
