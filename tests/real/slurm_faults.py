@@ -17,7 +17,7 @@ from tests.real.slurm import NAMES, STATE, Cluster
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
 LEAVE = (
-    "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {megabytes} * 2**20)) /var/{name}"
+    "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {} * 2**20)) $(mktemp /var/fillXXXX)"
 )
 OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
 
@@ -147,25 +147,26 @@ def leader_gets_another_key(judge, leader, standby):
     leader.sh(f"cd /etc/munge; {OLD_KEY}")
 
 
-@fault()
-def disk_fills_up(judge, leader, standby):
-    """First `status` warns. Then the scheduler moves while its last save still fits."""
-    leader.sh(LEAVE.format(megabytes=150, name="fill"))
-    leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
-    leader.sh(LEAVE.format(megabytes=25, name="fill2"))
+def fill_disk(judge: Judge, leader: Machine, standby: Machine, writer: str) -> None:
+    """The writer also takes the room that hadelect frees by dropping its saved copies."""
+    leader.wait_for(f"{{ {writer}; }} 2>/dev/null; ! pgrep -x slurmctld", 75)
     takes_over(judge, standby)
     is_degraded(judge, "[Mm]ake room")
     leader.sh("rm /var/fill*")
+
+
+@fault()
+def disk_fills_up(judge, leader, standby):
+    """First `status` warns. Then the scheduler moves while its last save still fits."""
+    leader.sh(LEAVE.format(150))
+    leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
+    fill_disk(judge, leader, standby, LEAVE.format(25))
 
 
 @fault(may_lose=True, within=60)
 def full_disk(judge, leader, standby):
     """It is full at once, so the last save does not fit."""
-    leader.sh(LEAVE.format(megabytes=0, name="fill") + " || true")
-    leader.sh("cat /dev/zero > /var/fill2; sync; cat /dev/zero > /var/fill3", code=None)
-    takes_over(judge, standby)
-    is_degraded(judge, "[Mm]ake room")
-    leader.sh("rm /var/fill*")
+    fill_disk(judge, leader, standby, f"{LEAVE.format(0)}; cat /dev/zero >> /var/fill")
 
 
 @fault(within=120)
