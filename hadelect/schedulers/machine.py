@@ -97,14 +97,21 @@ def own_unit(name: str) -> Iterator[Obstacle]:
         )
 
 
+def account_of(user: str) -> pwd.struct_passwd | None:
+    """`user` is a name or a number."""
+    try:
+        return pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
+    except KeyError:
+        return None
+
+
 def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
     """Return a directory that this user cannot write, or one above the first that they cannot pass.
 
     If the mode of a directory does not allow it, the kernel is asked, because an ACL may.
     """
-    try:
-        account = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
-    except KeyError:
+    account = account_of(user)
+    if account is None:
         return None
     above = [(parent, stat.S_IXUSR, "-x") for parent in reversed(directories[0].parents)]
     for path, bits, question in (*above, *((one, stat.S_IRWXU, "-w") for one in directories)):

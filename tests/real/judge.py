@@ -172,7 +172,9 @@ class Judge:
             number for number, count in Counter(self.cluster.given_ids[:]).items() if count > 1
         ]
         assert not twice, f"these ids were given twice: {twice}"
-        known = set(self._login.sh("squeue -h -t all -o %j").split())
+        rows = map(str.split, self._login.sh("squeue -h -t all -o '%j %T'").splitlines())
+        held = {job.name for job in jobs if job.is_held}  # Such a job cannot fail by itself.
+        known = {name for name, state in rows if not (name in held and state == "FAILED")}
         known |= {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
         gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
         told = "hadelect lost --format json 2>/dev/null"

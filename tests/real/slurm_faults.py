@@ -226,10 +226,19 @@ def standby_would_be_a_backup(judge, leader, standby):
     standby.sh("mv /etc/slurm/slurm.conf.good /etc/slurm/slurm.conf; sync")
 
 
-@fault(within=60)
+@fault(may_lose=True, within=60)
 def wrong_owner_of_the_state(judge, leader, standby):
-    """`squeue` works, and `sbatch` fails. A move would not help."""
+    """`sbatch` fails, and slurmctld ends when it starts its next job. The queue must survive."""
+    (pid,) = leader.pids_of("slurmctld")
     leader.sh(f"chown root: {STATE}/hash.*")
+    until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
+    judge.is_served_again()
+
+
+@fault(within=60)
+def state_is_read_only_for_slurm(judge, leader, standby):
+    """`squeue` works, and `sbatch` fails. A move would not help."""
+    leader.sh(f"chmod u-w {STATE}/hash.*")
     is_degraded(judge, f"on {leader}.*cannot save its state")
     assert judge.cluster.controllers.leader() is leader
     leader.sh(re.findall("`(chown [^`]*)`", leader.sh("hadelect status", code=1))[0])

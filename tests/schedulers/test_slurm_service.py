@@ -3,6 +3,7 @@
 import os
 import pwd
 import socket
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -279,3 +280,19 @@ def test_the_state_must_be_open_to_its_user():
         os.chown(places[1], 0, nobody.pw_gid)
         places[1].chmod(0o770)
         assert machine.closed_directory("nobody", places) is None
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change an owner")
+def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
+    """It would fail every waiting job."""
+    uid = pwd.getpwnam("nobody").pw_uid
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        os.chown(name, uid, 0)
+        job, outside = Path(name, "hash.7/job.7"), Path(name, "outside")
+        job.mkdir(parents=True)
+        outside.touch()
+        (job / "script").symlink_to(outside)
+        head.write("slurm.conf", CONF.replace("=/", f"={name}\nSlurmUser=nobody"))
+        subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
+        assert [path.stat().st_uid for path in (job.parent, job, outside)] == [uid, uid, 0]
+        assert not head.service.plan_start(0, is_unplanned=False).repair

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from hadelect.schedulers.machine import closed_directory
+from hadelect.schedulers.machine import account_of, closed_directory
 from hadelect.schedulers.slurm.conf import SlurmConf
 
 PROGRAMS = ("prologslurmctld", "epilogslurmctld", "resumeprogram", "suspendprogram")
@@ -48,7 +48,7 @@ def wrong_role(conf: SlurmConf) -> Iterator[str]:
 def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
     """Slurmctld still answers `squeue` if it can neither save nor accept a job."""
     user = conf.values.get("slurmuser", "root")
-    directories = [state, *(state / f"hash.{digit}" for digit in range(10))]
+    directories = [state, *_buckets(state)]
     if closed := closed_directory(user, directories):
         remedy = (
             f"run `chown -R {user}: {state}; chmod -R u+rwX {state}` on the leader"
@@ -56,3 +56,14 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
             else f"run `chmod o+x {closed}`"
         )
         yield f"slurmctld cannot save its state, because {closed} is closed to {user}; {remedy}"
+
+
+def locked_out_user(conf: SlurmConf, state: Path) -> int | None:
+    """Return the uid of SlurmUser if a directory that holds jobs is closed to that user."""
+    user, buckets = conf.values.get("slurmuser", "root"), _buckets(state)
+    account = account_of(user)
+    return account.pw_uid if account and closed_directory(user, buckets) in buckets else None
+
+
+def _buckets(state: Path) -> list[Path]:
+    return [state / f"hash.{digit}" for digit in range(10)]

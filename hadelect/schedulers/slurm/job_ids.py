@@ -76,12 +76,13 @@ class Planner:
     state: Path  # StateSaveLocation.
     ids: IdRange
     copies: Path  # The scripts of lost jobs are copied to this directory.
+    owner: int | None = None  # The directories of the jobs must be given back to this uid.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """See `Service.plan_start`. Raises OSError."""
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
-        finish = self._command(0, 0) if unfinished else ()
+        finish = self._command(0, 0) if unfinished or self.owner is not None else ()
         counter = counter_in(path) if path.exists() else None
         if counter is None:
             return StartPlan(given, finish, warning=self._warning(path, given, is_unplanned))
@@ -109,7 +110,8 @@ class Planner:
 
     def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
         python = (sys.executable, "-I", "-S", repair.__file__)
-        return (*python, str(self.state), str(old_id), str(new_id))
+        owner = () if self.owner is None else (str(self.owner),)
+        return (*python, str(self.state), str(old_id), str(new_id), *owner)
 
     def _jobs_after(self, counter: Counter, count: int) -> Iterator[tuple[int, Path]]:
         """After the ids have begun again, an old job may have such an id. Its directory is old."""

@@ -1,4 +1,4 @@
-"""Repairs StateSaveLocation just before slurmctld starts: `repair.py DIRECTORY OLD_ID NEW_ID`.
+"""Repairs StateSaveLocation before slurmctld starts: `repair.py DIRECTORY OLD_ID NEW_ID [UID]`.
 
 The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
 replication takes its writes for those of slurmctld. It imports nothing of hadelect, to start fast.
@@ -38,6 +38,22 @@ def next_id_in(header: bytes) -> int | None:
     return int(next_id) if magic == MAGIC and protocol >> 8 in KNOWN_PROTOCOLS else None
 
 
+def give_back(state: Path, uid: int) -> None:
+    """Give the directories of the jobs to SlurmUser.
+
+    A slurmctld that cannot list them takes every script for lost, and fails every waiting job.
+    """
+    sys.stdout.write(f"{state}/hash.* is closed to SlurmUser: giving it back to that user\n")
+    buckets = [bucket for bucket in state.glob("hash.?") if not bucket.is_symlink()]
+    for bucket in buckets:  # These come first, because the repair has a time limit.
+        os.lchown(bucket, uid, -1)
+        bucket.chmod(bucket.stat().st_mode | 0o700)
+    for bucket in buckets:
+        for _, directories, files, fd in os.fwalk(bucket):
+            for name in (*directories, *files):
+                os.chown(name, uid, -1, dir_fd=fd, follow_symlinks=False)
+
+
 def repair(state: Path, old_id: int, new_id: int) -> None:
     for file, new in unfinished_saves(state).items():
         sys.stdout.write(f"slurmctld was interrupted while it saved {file}: taking {new}\n")
@@ -52,4 +68,8 @@ def repair(state: Path, old_id: int, new_id: int) -> None:
 
 
 if __name__ == "__main__":
-    repair(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
+    try:
+        repair(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
+    finally:
+        if sys.argv[4:]:
+            give_back(Path(sys.argv[1]), int(sys.argv[4]))

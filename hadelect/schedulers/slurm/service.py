@@ -16,7 +16,12 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
-from hadelect.schedulers.slurm.fitness import named_files, unwritable_state, wrong_role
+from hadelect.schedulers.slurm.fitness import (
+    locked_out_user,
+    named_files,
+    unwritable_state,
+    wrong_role,
+)
 from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
@@ -260,9 +265,8 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
-        planner = Planner(
-            self._state(conf), IdRange.of(conf.values), self._config().state_dir / LOST_JOBS
-        )
+        state, copies = self._state(conf), self._config().state_dir / LOST_JOBS
+        planner = Planner(state, IdRange.of(conf.values), copies, locked_out_user(conf, state))
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, *, is_first: bool) -> str:
