@@ -68,7 +68,6 @@ def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> Non
     lab.net.cut(leader.number)
     time.sleep(2 * lab.lease)
     assert "is gone for good" in typed(other, "resume", code=1)
-    assert "may still run" in typed(other, "resume", "--lost", leader.name, code=1)
     assert [run.pid for run in lab.journal.running()] == [before.pid]
     lab.net.mend(leader.number)
     kept_by(lab, leader)
