@@ -19,6 +19,7 @@ LEAST_ROOM, LEAST_FILES = 32 * MB, 200  # With less, the next few jobs fill the 
 WARN_FACTOR = 8  # A warning comes when this many times the least room is left.
 UNITS = Path("/etc/systemd/system")
 LONGEST_COMPLAINT = 200
+LONGEST_FILE = 16 * MB  # Of a job's script or environment.
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,23 @@ def run_tool(
         return Ran(127, complaint=f"{argv[0]}: {error.strerror}")
     last = done.stderr.strip().rpartition("\n")[2]
     return Ran(done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT])
+
+
+def read_below(top: Path, path: Path) -> bytes:
+    """Read a file of a job. Raises OSError if it is too long, or is no plain file.
+
+    The scheduler's user may have put links below `top`. We are root, so we follow none.
+    """
+    with contextlib.ExitStack() as opened:
+        fd = os.open(top, os.O_RDONLY)
+        opened.callback(os.close, fd)
+        for name in path.relative_to(top).parts:
+            fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=fd)
+            opened.callback(os.close, fd)
+        found = os.fstat(fd)
+        if not stat.S_ISREG(found.st_mode) or found.st_size > LONGEST_FILE:
+            raise OSError(f"{path} is no plain file of at most {LONGEST_FILE // MB} MB")
+        return os.read(fd, found.st_size)
 
 
 def room_for(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
@@ -106,29 +124,30 @@ def account_of(user: str) -> pwd.struct_passwd | None:
 
 
 def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
-    """Return a directory that this user cannot write, or one above the first that they cannot pass.
+    """Return a directory that this user cannot use, or one above the first that they cannot pass.
 
     If the mode of a directory does not allow it, the kernel is asked, because an ACL may.
     """
     account = account_of(user)
     if account is None:
         return None
-    above = [(parent, stat.S_IXUSR, "-x") for parent in reversed(directories[0].parents)]
-    for path, bits, question in (*above, *((one, stat.S_IRWXU, "-w") for one in directories)):
+    above = [(parent, stat.S_IXUSR, "x") for parent in reversed(directories[0].parents)]
+    for path, bits, rights in (*above, *((one, stat.S_IRWXU, "rwx") for one in directories)):
         with contextlib.suppress(OSError):
             found = path.stat()
             mode = found.st_mode if found.st_uid == account.pw_uid else found.st_mode << 6
-            if mode & bits != bits and _is_denied(account, question, path):
+            if mode & bits != bits and _is_denied(account, rights, path):
                 return path
     return None
 
 
-def _is_denied(account: pwd.struct_passwd, question: str, path: Path) -> bool:
+def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
     """Raises OSError, also if this process may not become that user."""
     if account.pw_uid == 0:
         return False
     groups = os.getgrouplist(account.pw_name, account.pw_gid)
-    argv = (find_tool("test") or "test", question, path)
+    questions = [word for right in rights for word in ("-a", f"-{right}", str(path))]
+    argv = (find_tool("test") or "test", *questions[1:])
     asked = subprocess.run(
         argv, user=account.pw_uid, group=account.pw_gid, extra_groups=groups, check=False
     )

@@ -121,8 +121,9 @@ class Service(ABC):
         """Plan a start. The pool knows that all ids before `given` were used; 0 means none."""
 
     @abstractmethod
-    def clean_up(self, *, is_first: bool) -> str:
+    def clean_up(self, lost_at: float, *, is_first: bool) -> str:
         """Clean up when the scheduler serves again after trouble. Return what failed, or "".
 
         This is called twice a minute for ten minutes, with `is_first` until it has succeeded.
+        `lost_at` is the time of the last start that lacked changes, in seconds since 1970, or 0.
         """

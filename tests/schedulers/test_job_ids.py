@@ -140,3 +140,20 @@ def test_ids_are_skipped_even_if_the_lost_jobs_cannot_be_listed(state):
     state.save(100)
     (state.path / "hash.3").write_text("this is no directory")
     assert (state.start(100).void, state.next_id) == ((100, 10_099), 10_100)
+
+
+@pytest.mark.parametrize("name", ["script", "environment", ""])
+def test_no_link_in_the_state_is_followed(state, tmp_path, name):
+    state.save(100)
+    linked = state.submit(102) / name
+    linked.symlink_to(linked.rename(tmp_path / "outside"))
+    (job,) = state.start(100).lost
+    assert (bool(job.script), bool(job.user)) == (name == "environment", name == "script")
+
+
+def test_a_pipe_in_the_state_does_not_delay_the_start(state):
+    state.save(100)
+    pipe = state.submit(102) / "environment"
+    pipe.unlink()
+    os.mkfifo(pipe)
+    assert state.start(100).lost[0].user == ""

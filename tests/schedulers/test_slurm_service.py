@@ -189,15 +189,17 @@ def test_which_nodes_are_touched_after_a_repair(head):
     """These are the busy ones that are well, and those that Slurm has drained by mistake."""
     rows = """n1 mixed Unknown none
         n1 mixed Unknown none
-        n2 allocated+drain $(date +%s) Duplicate jobid, ask Ann
+        n2 allocated+drain 1800000020 Duplicate jobid, ask Ann
         n3 allocated+not_responding Unknown none
         n4 allocated Unknown none
-        n5 idle+drain $(date +%s) Duplicate jobid
+        n5 idle+drain 1800000020 Duplicate jobid
         n6 idle+drain 1700000000 Duplicate jobid"""
     head.tool("sinfo", f'echo "{rows}"')
     head.tool("scontrol", f'echo "$@" > {head.home}/typed')
-    assert head.service.clean_up(is_first=True) == ""
+    assert head.service.clean_up(1800000000, is_first=True) == ""
     assert (head.home / "typed").read_text() == "update NodeName=n1,n4,n5 State=UNDRAIN\n"
+    assert head.service.clean_up(0, is_first=True) == "", "nothing was lost"
+    assert (head.home / "typed").read_text() == "update NodeName=n1,n4 State=UNDRAIN\n"
 
 
 def test_the_line_is_advised_and_must_fit_the_program(head):
@@ -252,6 +254,30 @@ def test_slurmctld_must_be_the_primary_here(head, monkeypatch, lines, is_primary
     assert found == ([] if is_primary else [Severity.UNABLE, Severity.NOT_READY, Severity.UNABLE])
 
 
+def test_a_slurmctld_that_has_served_is_not_moved_for_a_line_that_it_has_not_read(head):
+    def severities():
+        found = head.service.obstacles(leads=True, in_doubt=True)
+        return [one.severity for one in found if "primary" in one.text]
+
+    head.service.ask(leads=True)
+    head.write("slurm.conf", CONF.replace("=localhost", "=mistyped"))
+    assert severities() == [Severity.NOT_READY]
+    head.service.plan_start(0, is_unplanned=False)
+    assert severities() == [Severity.UNABLE]
+
+
+def test_each_program_must_be_there_and_executable(head):
+    for name in ("a", "b"):
+        (head.home / name).mkdir()
+        head.tool(f"{name}/run", "")
+    lines = f"PrologSlurmctld={head.home}/a/run\nEpilogSlurmctld={head.home}/b/*\n"
+    head.write("slurm.conf", CONF + lines)
+    leaders = head.service.facts(leads=True)
+    (head.home / "b/run").chmod(0o644)
+    own = head.service.facts(leads=False)
+    assert f"needs {head.home}/b/run; copy" in head.service.difference(own, leaders, "cm2")
+
+
 def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
     for one in (head, leader):
         one.write("slurm.conf", f"{CONF}JobSubmitPlugins=lua\nGresTypes=gpu\n")
@@ -280,6 +306,9 @@ def test_the_state_must_be_open_to_its_user():
         os.chown(places[1], 0, nobody.pw_gid)
         places[1].chmod(0o770)
         assert machine.closed_directory("nobody", places) is None
+        for mode in (0o660, 0o330):
+            places[1].chmod(mode)
+            assert machine.closed_directory("nobody", places) == places[1]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change an owner")
@@ -296,3 +325,6 @@ def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert [path.stat().st_uid for path in (job.parent, job, outside)] == [uid, uid, 0]
         assert not head.service.plan_start(0, is_unplanned=False).repair
+        job.chmod(0)  # The bucket is mended, as after an interrupted repair.
+        subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
+        assert job.stat().st_mode & 0o777 == 0o700

@@ -29,6 +29,7 @@ STEP_SECONDS = 10.0
 CRASHES = (Cause.SILENCE, Cause.NOTICE)
 FILE_TIME_SLACK = 0.05  # A file's time comes from a clock that may be one tick behind.
 ENDING_SECONDS = 3.0  # A scheduler that shuts down ends this soon after its last save.
+FAILED_START_SECONDS = 5.0  # A longer run may have served others, although it never answered us.
 HISTORY_SECONDS = 0.2  # The history is written by a thread of its own.
 LONGEST_TEXT = 300  # Of a user's name or directory in the history.
 
@@ -43,13 +44,12 @@ class Supervisor(Protocol):
 
 async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
     """Run a method of the module in a thread. Return its error: it must not end the daemon."""
+    limit = asyncio.timeout(seconds)
     try:
-        async with asyncio.timeout(seconds):
+        async with limit:
             return await in_a_daemon_thread("scheduler", work)
-    except TimeoutError:
-        return TimeoutError(f"it did not end within {seconds:g} s")
     except Exception as error:  # noqa: BLE001 - A fault of a module never ends a healthy scheduler.
-        return error
+        return TimeoutError(f"it did not end within {seconds:g} s") if limit.expired() else error
 
 
 def secure(paths: Sequence[Path]) -> None:
@@ -78,6 +78,7 @@ class ServiceErrands:
         self._in_hook: dict[int, Run] = {}  # The module's step follows these hooks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._stopped_at: float | None = None  # When the planned stop that is under way began.
+        self._started_at = 0.0  # Of our last start, by the monotonic clock.
         self.unanswered = 0  # The ledger's serial for our last start, until the scheduler answers.
         self.follows_crash = False  # Our last start came after an unplanned end.
         self.unrepaired = ""  # This is a warning if the repair for that start has failed.
@@ -146,10 +147,11 @@ class ServiceErrands:
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
+        was_short = time.monotonic() - self._started_at < FAILED_START_SECONDS
         await self._step("the step after a stop", service.after_stop)
         saved = await self._last_save(began, ended)
         never_answered = 0 < self.unanswered == ledger.newest.serial and not self.unrepaired
-        if saved or never_answered:
+        if saved or (never_answered and was_short):
             known = ledger.newest.next_id
             next_id = service.later_id(saved.next_id, known) if saved else known
             ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
@@ -190,7 +192,7 @@ class ServiceErrands:
                 lost_jobs=len(plan.lost),
             )
         ledger.add(entry)
-        self.unanswered = ledger.newest.serial
+        self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
         self._deps.hear(ran)
         self._tell_of(plan)

@@ -291,8 +291,9 @@ class ServiceWatch(Observer):
         obstacles, facts, answer = await asyncio.gather(
             looking, self.own_facts(), self._ask(CHECK_SECONDS)
         )
-        found = [] if isinstance(obstacles, Exception) else obstacles
-        lacks = [one.text for one in found if one.severity >= Severity.UNABLE]
+        if isinstance(obstacles, Exception):
+            return f"its checks of the scheduler's files have failed: {obstacles}", answer.because
+        lacks = [one.text for one in obstacles if one.severity >= Severity.UNABLE]
         difference = await call(partial(self._service.difference, facts, leaders, leader))
         return next(iter(lacks), str(difference)), answer.because
 
@@ -328,7 +329,8 @@ class ServiceWatch(Observer):
                 continue
             occasion = (self._trouble_at, self._driver.state.controllee.pid)
             await asyncio.sleep(self._timing.clean_up)
-            clean_up = partial(self._service.clean_up, is_first=occasion != cleaned)
+            lost_at = self.ledger.newest.lost_at
+            clean_up = partial(self._service.clean_up, lost_at, is_first=occasion != cleaned)
             failure = str(await call(clean_up, seconds=None))
             if not failure:
                 cleaned = occasion

@@ -1,5 +1,8 @@
 """Finds what would keep slurmctld from serving on this machine, although slurm.conf is the same."""
 
+import contextlib
+import glob
+import os
 import re
 import socket
 from collections.abc import Iterator
@@ -19,16 +22,20 @@ BESIDE = (
 CONTROLLERS = ("controlmachine", "slurmctldhost")
 
 
-def named_files(conf: SlurmConf) -> list[Path]:
-    """Return the further files that slurmctld uses with these settings."""
+def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
+    """Yield the further files that slurmctld uses with these settings, if this machine has them.
+
+    Each comes with a name that is the same on all head nodes.
+    """
     values = conf.values
-    key = re.findall(r"\b(?:jwt_key|jwks)=([^,]+)", values.get("authaltparameters", ""))
-    texts = [*(text for name, text in conf.settings if name in PROGRAMS), *key]
-    beside = (file for name, wanted, file in BESIDE if re.search(wanted, values.get(name, "")))
-    return [
-        *(Path(text) for text in texts if text.startswith("/")),
-        *map(conf.path.with_name, beside),
-    ]
+    for setting, wanted, name in BESIDE:
+        if re.search(wanted, values.get(setting, "")) and os.path.exists(conf.path.with_name(name)):  # noqa: PTH110 - It never raises.
+            yield name, conf.path.with_name(name)
+    keys = re.findall(r"\b(?:jwt_key|jwks)=([^,]+)", values.get("authaltparameters", ""))
+    programs = [text for setting, text in conf.settings if setting in PROGRAMS]
+    for patterns, right in ((keys, os.F_OK), (programs, os.X_OK)):
+        found = (name for one in patterns if one.startswith("/") for name in glob.glob(one))  # noqa: PTH207 - The pattern is absolute.
+        yield from ((name, Path(name)) for name in sorted(found) if os.access(name, right))
 
 
 def wrong_role(conf: SlurmConf) -> Iterator[str]:
@@ -48,7 +55,7 @@ def wrong_role(conf: SlurmConf) -> Iterator[str]:
 def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
     """Slurmctld still answers `squeue` if it can neither save nor accept a job."""
     user = conf.values.get("slurmuser", "root")
-    directories = [state, *_buckets(state)]
+    directories = [state, *_job_directories(state)]
     if closed := closed_directory(user, directories):
         remedy = (
             f"run `chown -R {user}: {state}; chmod -R u+rwX {state}` on the leader"
@@ -60,10 +67,16 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
 
 def locked_out_user(conf: SlurmConf, state: Path) -> int | None:
     """Return the uid of SlurmUser if a directory that holds jobs is closed to that user."""
-    user, buckets = conf.values.get("slurmuser", "root"), _buckets(state)
+    user, buckets = conf.values.get("slurmuser", "root"), _job_directories(state)
     account = account_of(user)
     return account.pw_uid if account and closed_directory(user, buckets) in buckets else None
 
 
-def _buckets(state: Path) -> list[Path]:
-    return [state / f"hash.{digit}" for digit in range(10)]
+def _job_directories(state: Path) -> list[Path]:
+    """Return hash.0 to hash.9, and the first job in each. repair.py mends that job last."""
+    found = [state / f"hash.{digit}" for digit in range(10)]
+    for bucket in found[:]:
+        with contextlib.suppress(OSError, StopIteration), os.scandir(bucket) as entries:
+            if (first := next(entries)).is_dir(follow_symlinks=False):
+                found.append(bucket / first.name)
+    return found

@@ -13,7 +13,6 @@ import contextlib
 import itertools
 import math
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,6 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self, TypeVar
 
+from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Counter, LostJob, StartPlan
 from hadelect.schedulers.slurm import repair
 from hadelect.schedulers.slurm.conf import number_in
@@ -121,7 +121,7 @@ class Planner:
                 is_ahead = (
                     digits.isdecimal() and self.ids.steps(counter.next_id, int(digits)) < count
                 )
-                if is_ahead and (bucket / name).stat().st_mtime > counter.saved_at - CLOCKS_APART:
+                if is_ahead and (bucket / name).lstat().st_mtime > counter.saved_at - CLOCKS_APART:
                     yield int(digits), bucket / name
 
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
@@ -129,16 +129,20 @@ class Planner:
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)
             for old in self.copies.iterdir():
-                if old.stat().st_mtime < time.time() - KEPT_SECONDS:
+                if old.lstat().st_mtime < time.time() - KEPT_SECONDS:
                     old.unlink()
         named = _until(deadline, sorted(jobs)[:MOST_NAMED])
         return tuple([self._lost_job(number, jobs[number]) for number in named])
 
     def _lost_job(self, number: int, directory: Path) -> LostJob:
-        environ, script = _environment_in(directory), ""
+        environ, script = _environment_in(self.state, directory), ""
         with contextlib.suppress(OSError):
-            copy = self.copies / f"{number}.sh"
-            script = str(shutil.copyfile(directory / "script", copy, follow_symlinks=False))
+            content, copy = (
+                read_below(self.state, directory / "script"),
+                self.copies / f"{number}.sh",
+            )
+            copy.write_bytes(content)
+            script = str(copy)
         user = environ.get("USER") or environ.get("LOGNAME", "")
         return LostJob(number, user, environ.get("SLURM_SUBMIT_DIR", ""), script)
 
@@ -147,10 +151,10 @@ def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
     return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
 
 
-def _environment_in(directory: Path) -> dict[str, str]:
+def _environment_in(state: Path, directory: Path) -> dict[str, str]:
     """The file has the number of variables in four bytes, and then each one with a zero byte."""
     try:
-        entries = (directory / "environment").read_bytes()[4:].split(b"\0")
+        entries = read_below(state, directory / "environment")[4:].split(b"\0")
     except OSError:
         return {}
     pairs = (entry.decode(errors="replace").partition("=") for entry in entries)

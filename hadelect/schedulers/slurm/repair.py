@@ -4,7 +4,9 @@ The supervisor runs this file in the scheduler's process tree, so it ends with t
 replication takes its writes for those of slurmctld. It imports nothing of hadelect, to start fast.
 """
 
+import contextlib
 import os
+import stat
 import struct
 import sys
 from pathlib import Path
@@ -44,14 +46,25 @@ def give_back(state: Path, uid: int) -> None:
     A slurmctld that cannot list them takes every script for lost, and fails every waiting job.
     """
     sys.stdout.write(f"{state}/hash.* is closed to SlurmUser: giving it back to that user\n")
-    buckets = [bucket for bucket in state.glob("hash.?") if not bucket.is_symlink()]
-    for bucket in buckets:  # These come first, because the repair has a time limit.
-        os.lchown(bucket, uid, -1)
-        bucket.chmod(bucket.stat().st_mode | 0o700)
-    for bucket in buckets:
-        for _, directories, files, fd in os.fwalk(bucket):
-            for name in (*directories, *files):
-                os.chown(name, uid, -1, dir_fd=fd, follow_symlinks=False)
+    buckets = list(state.glob("hash.?"))
+    for depth in (0, 2):  # The buckets come first, because the repair has a time limit.
+        for bucket in buckets:
+            _give(str(bucket), None, uid, depth)
+
+
+def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
+    """Follow no link, because SlurmUser may have made it. The first entry of a directory comes
+    last, so that an interrupted repair is found by a look at that entry alone.
+    """
+    with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
+        fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+        opened.callback(os.close, fd)
+        mode = os.fstat(fd).st_mode
+        entries = os.listdir(fd) if depth and stat.S_ISDIR(mode) else []  # noqa: PTH208 - By descriptor.
+        for entry in reversed(entries):
+            _give(entry, fd, uid, depth - 1)
+        os.fchown(fd, uid, -1)
+        os.fchmod(fd, mode & 0o777 | (0o700 if stat.S_ISDIR(mode) else 0o600))
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:

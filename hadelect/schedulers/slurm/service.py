@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import itertools
 import os
 import re
 import threading
@@ -18,8 +19,8 @@ from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Seve
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
 from hadelect.schedulers.slurm.fitness import (
     locked_out_user,
-    named_files,
     unwritable_state,
+    usable_files,
     wrong_role,
 )
 from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
@@ -40,7 +41,7 @@ NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Ze
 LEFT_ALONE = re.compile(r"drain|down|fail|reboot|power|not_responding|maint")
 # Slurm drains a node for this reason if it sends the node a job that already runs there.
 STARTED_TWICE = re.compile(r"Duplicate job ?id")
-RECENT_DRAIN_SECONDS = 900  # An older drain has another cause than the unplanned end.
+NEAR_LOSS_SECONDS = 600  # A drain that is further from a loss has another cause.
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 NODES_AT_ONCE = 500
 
@@ -50,6 +51,7 @@ class SlurmService(Service):
         super().__init__(config)
         self._conf: SlurmConf | None = None
         self._answered_with: SlurmConf | None = None
+        self._has_served = False  # The slurmctld that this member started last has answered.
         self._release = ((0, 0), "")  # The program's inode and time, and its release.
         self._gate = threading.Lock()
         self._may_refuse = True  # An earlier daemon may have left the rule.
@@ -111,6 +113,7 @@ class SlurmService(Service):
         ran = self._run("squeue", "--noheader", "--me", "--format=%i", seconds=seconds, leads=leads)
         if ran.code == 0:
             self._answered_with = conf
+            self._has_served |= leads
             return Answer(Outcome.DONE)
         because = f"`squeue`: {ran.complaint or f'exit code {ran.code}'}"
         if ran.code is not None and not NO_ANSWER.search(ran.complaint):
@@ -125,8 +128,8 @@ class SlurmService(Service):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """A leader that serves is not moved for a line that its slurmctld has not read. Nor is it
-        moved for the owner of its state, because the successor would get the same one.
+        """A leader that has served is not moved for a line that its slurmctld has not read. Nor is
+        it moved for the owner of its state, because the successor would get the same one.
         """
         found = list(own_unit("slurmctld"))
         if self._config().witness:
@@ -135,9 +138,8 @@ class SlurmService(Service):
         if conf is not None:
             state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
             found += [Obstacle(grave, text) for text in unwritable_state(conf, state)]
-            found += [
-                Obstacle(Severity.UNABLE if in_doubt else grave, text) for text in wrong_role(conf)
-            ]
+            role = Severity.UNABLE if in_doubt and not self._has_served else grave
+            found += [Obstacle(role, text) for text in wrong_role(conf)]
             if state.is_dir():
                 found += room_for(state, sum(one.stat().st_size for one in state.glob("*_state")))
         return [*found, *(self._munge(conf) if in_doubt else ())]
@@ -162,8 +164,8 @@ class SlurmService(Service):
         release = ((RELEASE, self._release[1]),) if self._release[1] else ()
         if conf is None:
             return release
-        files = filter(os.path.exists, named_files(conf)[:MOST_FILES])
-        return (*release, *conf.digests, *((NEEDS + path.name, str(path)) for path in files))
+        files = itertools.islice(usable_files(conf), MOST_FILES)
+        return (*release, *conf.digests, *((NEEDS + name, str(path)) for name, path in files))
 
     def _conf_or_none(self) -> SlurmConf | None:
         try:
@@ -205,7 +207,7 @@ class SlurmService(Service):
             )
         needed = {name: path for name, path in leaders if name.startswith(NEEDS)}
         missing = ", ".join(path for name, path in needed.items() if name not in dict(own))
-        return missing and f"slurm.conf needs {missing}; copy that from {leader}"
+        return missing and f"slurm.conf needs {missing}; copy that from {leader}, with its mode"
 
     # --- A planned stop ---
 
@@ -261,6 +263,7 @@ class SlurmService(Service):
         return IdRange.of(self._conf.values if self._conf else {}).later(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        self._has_served = False
         self._release = ((0, 0), "")  # `facts` reads the release of the program that starts now.
         conf = self._last_conf()
         if conf is None:
@@ -269,7 +272,7 @@ class SlurmService(Service):
         planner = Planner(state, IdRange.of(conf.values), copies, locked_out_user(conf, state))
         return planner.plan(given, is_unplanned=is_unplanned)
 
-    def clean_up(self, *, is_first: bool) -> str:
+    def clean_up(self, lost_at: float, *, is_first: bool) -> str:
         """Undo what the lost seconds have done to the nodes. One command does both:
 
         1. A job that ended in those seconds is RUNNING in the state. slurmctld ignores that it is
@@ -287,7 +290,8 @@ class SlurmService(Service):
             "--Format=NodeList:300,StateComplete:200,TimeStamp:30,Reason:100",
         )
         rows = (line.split(maxsplit=3) for line in listed.output.splitlines())
-        nodes = sorted({row[0] for row in rows if len(row) == 4 and _needs_undrain(*row[1:])})
+        whole = (row for row in rows if len(row) == 4)
+        nodes = sorted({node for node, *about in whole if _needs_undrain(lost_at, *about)})
         runs = [listed]
         for start in range(0, len(nodes), NODES_AT_ONCE):
             names = ",".join(nodes[start : start + NODES_AT_ONCE])
@@ -296,9 +300,10 @@ class SlurmService(Service):
         return f"jobs may stay RUNNING, and nodes drained: {failed.complaint}" if failed else ""
 
 
-def _needs_undrain(state: str, drained_at: str, reason: str) -> bool:
-    is_recent = drained_at.isdecimal() and time.time() - int(drained_at) < RECENT_DRAIN_SECONDS
-    is_false_drain = is_recent and STARTED_TWICE.fullmatch(reason.strip()) is not None
+def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:
+    """A drain may be older than the last loss, if two losses follow each other."""
+    is_near = drained_at.isdecimal() and abs(int(drained_at) - lost_at) < NEAR_LOSS_SECONDS
+    is_false_drain = is_near and STARTED_TWICE.fullmatch(reason.strip()) is not None
     return is_false_drain or not LEFT_ALONE.search(state)
 
 

@@ -1,5 +1,6 @@
 """Which ends of slurmctld make its next start skip job ids. Its tools are stand-ins."""
 
+import math
 import os
 from types import SimpleNamespace
 
@@ -8,6 +9,7 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished
 from hadelect.core.vocabulary import Cause, CommandKind, Outcome, Term
+from hadelect.runtime.service import errands
 from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands
 from hadelect.runtime.service.ledger import Ledger
 from tests.runtime.members import until
@@ -105,7 +107,8 @@ async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
     assert not leader.errands.unrepaired
 
 
-async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader):
+async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader, monkeypatch):
+    monkeypatch.setattr(errands, "FAILED_START_SECONDS", math.inf)
     await leader.hook(CommandKind.PRE_STOP)
     leader.saves("job_state")
     await leader.hook(CommandKind.POST_STOP)
@@ -114,3 +117,9 @@ async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader)
     await leader.hook(CommandKind.POST_STOP)
     assert leader.ledger.newest.is_closed
     assert not await leader.has_skipped()
+
+
+async def test_a_long_run_may_have_served_others_although_it_never_answered_us(leader, monkeypatch):
+    monkeypatch.setattr(errands, "FAILED_START_SECONDS", 0)
+    await leader.hook(CommandKind.PRE_START)
+    assert await leader.has_skipped()

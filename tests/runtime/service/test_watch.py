@@ -1,5 +1,6 @@
 """A real member with a module whose answers the test chooses."""
 
+import errno
 from functools import partial
 
 import pytest
@@ -50,7 +51,7 @@ class Module(Service):
     def plan_start(self, given, *, is_unplanned):
         return StartPlan(given)
 
-    def clean_up(self, *, is_first):
+    def clean_up(self, lost_at, *, is_first):
         self.clean_ups.append(is_first)
         return self.failures.pop(0) if self.failures else ""
 
@@ -97,9 +98,12 @@ async def test_ids_that_go_back_degrade_the_pool(module, leader):
     assert report(leader).ids.next_id == 100
 
 
-async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader):
-    module.error = KeyError("a mistake of ours")
-    await until(lambda: "a mistake of ours" in str(report(leader).faults))
+@pytest.mark.parametrize("error", [KeyError("the cause"), OSError(errno.ETIMEDOUT, "the cause")])
+async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader, error):
+    module.error = error
+    await until(lambda: "the cause" in str(report(leader).faults))
+    lacks, _ = await leader.member._service.examine("cm2", ())
+    assert "the cause" in lacks
     module.error = None
     await until(lambda: not report(leader).faults)
     assert leader.member.driver.state.controllee.restarts == 0
