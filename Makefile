@@ -83,11 +83,12 @@ test-real: dev
 	scripts/debian-root $(ROOT)
 	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 
-# Random faults and deeds of an administrator on such machines with Slurm, for SOAK seconds. SEED repeats a run.
+# Random faults and deeds of an administrator on such machines, for SOAK seconds. SEED repeats a run.
+# WITH names the scheduler; the default is slurm.
 soak-real: dev
 	scripts/debian-packages $(DEBIAN) $(MACHINES)
 	scripts/debian-root $(ROOT)
-	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) $(PYTHON) -m pytest tests/real/soak.py -s $(PYTEST)
+	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) HADELECT_SOAK_WITH=$(WITH) $(PYTHON) -m pytest tests/real/soak.py -s $(PYTEST)
 
 # One verb: format, lint, types, imports, generated code and tables without a diff.
 check: dev

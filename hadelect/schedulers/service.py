@@ -75,7 +75,11 @@ class StartPlan:
 
 
 class Service(ABC):
-    """A scheduler as its users see it, from one member."""
+    """A scheduler as its users see it, from one member.
+
+    The methods that are not abstract answer for a scheduler that gives no job ids, and needs no
+    steps around its start and its stop.
+    """
 
     def __init__(self, config: Callable[[], Config]) -> None:
         """`config` returns the configuration in force, which a reload may change."""
@@ -97,33 +101,31 @@ class Service(ABC):
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
         """Return why a member with the facts `own` would harm the leader's jobs, or ""."""
 
-    @abstractmethod
-    def before_stop(self) -> None:
+    def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Prepare a planned stop."""
 
-    @abstractmethod
-    def after_stop(self) -> None:
+    def after_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Take back what `before_stop` did. This is also called if that was not called."""
 
-    @abstractmethod
     def counter(self) -> Counter | None:
         """Return None if there is no state, or if its format is unknown."""
+        return None
 
-    @abstractmethod
     def later_id(self, one: int, other: int) -> int:
         """Return the id that is given later. Only this method must not block.
 
-        Ids begin again after the highest one.
+        Some schedulers begin again after their highest id.
         """
+        return max(one, other)
 
-    @abstractmethod
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Plan a start. The pool knows that all ids before `given` were used; 0 means none."""
+        return StartPlan(given)
 
-    @abstractmethod
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
         """Clean up when the scheduler serves again after trouble. Return what failed, or "".
 
         This is called twice a minute for ten minutes, with `is_first` until it has succeeded.
         `lost_at` is the time of the last start that lacked changes, in seconds since 1970, or 0.
         """
+        return ""

@@ -1,6 +1,6 @@
-"""Judges a Slurm pool from outside, while a story runs. It asks as a user, all the time.
+"""Judges a pool from outside, while a story runs. It asks as a user, all the time.
 
-It keeps a ledger of the jobs that `sbatch` has acknowledged, and fails the story if:
+It keeps a ledger of the jobs that the scheduler has acknowledged, and fails the story if:
 
 1. two schedulers ran, or a job id was given twice;
 2. an acknowledged job is gone, and `hadelect lost` does not say so, or only planned moves followed;
@@ -20,17 +20,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from tests.real.batch import Batch
 from tests.real.machines import Machine
 from tests.real.slurm import Cluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
-GHOST_SECONDS = 120
 MOST_HELD = 2000
+HADELECT = r"hadelect(?: --pool-name \S+)?"
 # An administrator types these at once. All other advice needs a decision.
-SIMPLE_ADVICE = re.compile(r"`(hadelect (?:retry|undrain|resume|restart)[^`]*)`")
-ALARM = re.compile(r"^degraded: ([^:]+):\d+: .*`(hadelect state forget [^`]*)`", re.MULTILINE)
+SIMPLE_ADVICE = re.compile(rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*)`")
+ALARM = re.compile(rf"^degraded: ([^:]+):\d+: .*`({HADELECT} state forget [^`]*)`", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -48,7 +49,7 @@ class Outage:
 
     unserved: float  # The longest time between two acknowledged jobs.
     lost: Sequence[Job]
-    failed: int  # Calls of sbatch.
+    failed: int  # Submissions that failed.
 
     def __str__(self) -> str:
         lost = len(self.lost)
@@ -56,11 +57,11 @@ class Outage:
 
 
 class Judge:
-    def __init__(self, cluster: Cluster, *, runs_jobs: bool = False) -> None:
+    def __init__(self, cluster: Batch, *, runs_jobs: bool = False) -> None:
         """Without `runs_jobs` all jobs are held, so that a story can compare the queue."""
         self.cluster, self._login, self._runs_jobs = cluster, cluster.login, runs_jobs
         self.jobs: list[Job] = []
-        self.errors: list[str] = []  # What the calls of sbatch said that failed.
+        self.errors: list[str] = []  # What the submissions said that failed.
         self._served_at = time.time()
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
         self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
@@ -82,22 +83,20 @@ class Judge:
         """Return whether the job was acknowledged."""
         number, asked_at = next(self.cluster.numbers), time.time()
         runs = self._runs_jobs and number % 5 == 0
-        name, hold = f"judged{number}", "" if runs else "--hold"
+        name = f"judged{number}"
         script = f"sleep {JOB_SECONDS * runs}; touch /shared/ran-{name}"
-        done = self._login.tried(
-            f"sbatch --parsable {hold} -o /dev/null -J {name} --wrap '{script}'"
-        )
+        done = self._login.tried(self.cluster.submission(name, script, is_held=not runs))
         if done.returncode:
             self.errors.append(done.stdout.strip())
             return False
         self._served_at = time.time()
-        given = int(done.stdout.split()[-1])
+        given = int(done.stdout.split()[-1].partition(".")[0])
         self.jobs.append(Job(name, given, asked_at, self._served_at, is_held=not runs))
         self.cluster.given_ids.append(given)
         return True
 
     def _ask(self) -> None:
-        if self._login.tried("timeout 5 squeue --me -h -t running").returncode == 0:
+        if self._login.tried(self.cluster.question).returncode == 0:
             self._served_at = time.time()
 
     def _look(self) -> None:
@@ -118,7 +117,7 @@ class Judge:
             self._false_calm.append(time.strftime("%X"))
 
     def _status(self) -> subprocess.CompletedProcess[str]:
-        return self._login.tried("hadelect status")
+        return self._login.tried(f"{self.cluster.hadelect} status")
 
     def serves(self, jobs: int = 10) -> None:
         """Wait until so many more jobs are acknowledged."""
@@ -172,12 +171,10 @@ class Judge:
             number for number, count in Counter(self.cluster.given_ids[:]).items() if count > 1
         ]
         assert not twice, f"these ids were given twice: {twice}"
-        rows = map(str.split, self._login.sh("squeue -h -t all -o '%j %T'").splitlines())
-        held = {job.name for job in jobs if job.is_held}  # Such a job cannot fail by itself.
-        known = {name for name, state in rows if not (name in held and state == "FAILED")}
+        known = self.cluster.known_jobs({job.name for job in jobs if job.is_held})
         known |= {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
         gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
-        told = "hadelect lost --format json 2>/dev/null"
+        told = f"{self.cluster.hadelect} lost --format json 2>/dev/null"
         losses = json.loads(self._login.sh(told))["losses"] if gone else []
         for job in gone:
             assert any(job.asked_at < at for at in self._crashes), f"a planned move has lost {job}"
@@ -187,7 +184,8 @@ class Judge:
         return gone
 
     def _check_moves(self) -> None:
-        lines = self._login.sh("hadelect history --moves --format json 2>/dev/null").splitlines()
+        moves = f"{self.cluster.hadelect} history --moves --format json 2>/dev/null"
+        lines = self._login.sh(moves).splitlines()
         for move in map(json.loads, lines):
             at, told = datetime.fromisoformat(move["time"]).timestamp(), move["gap_seconds"]
             for begin, end in self._gaps if told is not None else ():
@@ -196,17 +194,12 @@ class Judge:
                     f"{move}: we saw {end - begin} s"
                 )
 
-    def node_works(self) -> None:
-        """No job is RUNNING for much longer than it takes, and the node is not drained."""
-        ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
-        self._login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
-
     def thin_out(self) -> None:
-        """Cancel the oldest held jobs, so that the queue stays below MaxJobCount."""
+        """Cancel the oldest held jobs, so that the queue stays short."""
         held = [job for job in self.jobs if job.is_held and job.name not in self._excused]
         if old := held[:-MOST_HELD]:
             self._excused.update(job.name for job in old)
-            self._login.tried(f"scancel --quiet {' '.join(str(job.id) for job in old)}")
+            self.cluster.cancel([job.id for job in old])
 
 
 @contextlib.contextmanager

@@ -1,15 +1,16 @@
 """A Slurm cluster as its own manual sets it up: two controllers on a shared directory."""
 
-import itertools
 import time
+from collections.abc import Collection, Sequence
 
 from tests.e2e.lab import until
+from tests.real.batch import Batch
 from tests.real.machines import Site, on_all
-from tests.real.watch import Schedulers
 
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"
 SHARED_STATE = "/shared/slurmctld"
+GHOST_SECONDS = 120
 
 POOL_CONF = """
 ProctrackType=proctrack/linuxproc
@@ -37,13 +38,26 @@ Include pool.conf
 """
 
 
-class Cluster:
+class Cluster(Batch):
+    question = "timeout 5 squeue --me -h -t running"
+
     def __init__(self, site: Site) -> None:
-        *self.heads, self.login = self.machines = site.machines
-        self.controllers = Schedulers(self.heads, "slurmctld")
-        self.numbers = itertools.count()  # For the names of jobs.
-        self.given_ids: list[int] = []  # Every id that sbatch has given to a judge.
+        super().__init__(site, "slurmctld")
         self._released: set[str] = set()
+
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        return f"sbatch --parsable {'--hold' * is_held} -o /dev/null -J {name} --wrap '{script}'"
+
+    def known_jobs(self, held: Collection[str]) -> set[str]:
+        rows = map(str.split, self.login.sh("squeue -h -t all -o '%j %T'").splitlines())
+        return {name for name, state in rows if not (name in held and state == "FAILED")}
+
+    def cancel(self, ids: Sequence[int]) -> None:
+        self.login.tried(f"scancel --quiet {' '.join(map(str, ids))}")
+
+    def node_works(self) -> None:
+        ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
+        self.login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
 
     def start(self) -> None:
         for machine in self.machines:

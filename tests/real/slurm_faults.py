@@ -3,12 +3,12 @@
 import contextlib
 import re
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
 from pathlib import Path
 
 from tests.e2e.lab import until
 from tests.real import manual
+from tests.real.faults import Faults, is_degraded, takes_over
 from tests.real.judge import Judge
 from tests.real.machines import Machine, Site, on_all, power_cut, run
 from tests.real.manual import DEPLOY, all_ok
@@ -45,31 +45,8 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
             yield judge
 
 
-@dataclass(frozen=True)
-class Fault:
-    strike: Callable[[Judge, Machine, Machine], None]  # It gets the leader and the standby.
-    may_lose: bool
-    within: float  # Users are served again after this many seconds, on a busy machine.
-
-    @property
-    def name(self) -> str:
-        return self.strike.__name__
-
-
-FAULTS: list[Fault] = []
-
-
-def fault(*, may_lose: bool = False, within: float = 30) -> Callable:
-    return lambda strike: FAULTS.append(Fault(strike, may_lose, within)) or strike
-
-
-def is_degraded(judge: Judge, reason: str) -> None:
-    judge.cluster.login.wait_for(f"hadelect status | grep '^degraded.*{reason}'", 75)
-
-
-def takes_over(judge: Judge, standby: Machine) -> None:
-    standby.wait_for("pgrep -x slurmctld", 75)
-    judge.is_served_again()
+FAULTS = Faults()
+fault = FAULTS.fault
 
 
 # --- Unplanned ends ---

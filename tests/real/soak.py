@@ -1,5 +1,6 @@
-"""`make soak-real`: random faults and deeds on a real Slurm pool, for HADELECT_SOAK seconds."""
+"""`make soak-real`: random faults and deeds on a real pool, for HADELECT_SOAK seconds."""
 
+import importlib
 import os
 import secrets
 import time
@@ -7,9 +8,8 @@ from random import Random
 
 import pytest
 
-from tests.real.slurm_faults import FAULTS, judged_pool
-
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
+SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
 
 
 @pytest.mark.timeout(SECONDS + 1200, method="signal")
@@ -17,16 +17,17 @@ def test_soak(root, package, tmp_path):
     """The seed chooses the faults and the pauses between them."""
     seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
     dice, outages = Random(seed), []
-    print(f"repeat this with `make soak-real SEED={seed}`")
-    with judged_pool(tmp_path, root, package) as judge:
+    stories = importlib.import_module(f"tests.real.{SCHEDULER}_faults")
+    print(f"repeat this with `make soak-real WITH={SCHEDULER} SEED={seed}`")
+    with stories.judged_pool(tmp_path, root, package) as judge:
         controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
         while time.monotonic() < end:
-            fault = dice.choice(FAULTS)
+            fault = dice.choice(stories.FAULTS)
             print(time.strftime("%X"), fault.name, flush=True)
             with judge.fault(outages, may_lose=fault.may_lose):
                 fault.strike(judge, controllers.leader(), *controllers.standbys())
             print(f"         {outages[-1]}", flush=True)
-            judge.node_works()
+            judge.cluster.node_works()
             judge.thin_out()
             time.sleep(dice.choice((0, 0, 3, 20)))
     lost = sum(len(outage.lost) for outage in outages)

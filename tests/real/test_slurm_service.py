@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.real.slurm_faults import FAULTS, is_degraded, judged_pool
+from tests.real.faults import is_degraded
+from tests.real.slurm_faults import FAULTS, judged_pool
 
 TRIALS = {"power_loss": 5, "handover": 5}
 GET = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
@@ -44,4 +45,4 @@ def test_page_metrics_and_check_pool_agree_with_status(judge, cluster):
 
 
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):
-    judge.node_works()
+    cluster.node_works()

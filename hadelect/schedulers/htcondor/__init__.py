@@ -5,4 +5,11 @@ from hadelect.schedulers.htcondor.program import NEGOTIATOR, CondorDaemon
 from hadelect.schedulers.htcondor.recipe import HTCondorRecipe
 from hadelect.schedulers.interface import Module
 
-MODULE = Module("htcondor", NEGOTIATOR, CondorDaemon, HTCondorRecipe, advertiser=CollectorAd)
+MODULE = Module(
+    "htcondor",
+    NEGOTIATOR,
+    CondorDaemon,
+    HTCondorRecipe,
+    advertiser=CollectorAd,
+    append_only=("Accountantnew.log",),
+)

@@ -1,0 +1,36 @@
+"""What the judge must know about a batch system. It uses only the commands of users."""
+
+import itertools
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+
+from tests.real.machines import Site
+from tests.real.watch import Schedulers
+
+
+class Batch(ABC):
+    """The last machine of the site is where users log in. The others are the head nodes."""
+
+    hadelect = "hadelect"  # The command, with the option that selects this pool.
+    question: str  # This command succeeds if the scheduler answers a user within a few seconds.
+
+    def __init__(self, site: Site, program: str) -> None:
+        *self.heads, self.login = self.machines = site.machines
+        self.controllers = Schedulers(self.heads, program)
+        self.numbers = itertools.count()  # For the names of jobs.
+        self.given_ids: list[int] = []  # Every id that a judge was given.
+
+    @abstractmethod
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        """Return the command that submits a job. Its last printed word begins with the id."""
+
+    @abstractmethod
+    def known_jobs(self, held: Collection[str]) -> set[str]:
+        """Return the names of the jobs in the queue. A job of `held` that has failed is gone."""
+
+    @abstractmethod
+    def cancel(self, ids: Sequence[int]) -> None: ...
+
+    @abstractmethod
+    def node_works(self) -> None:
+        """Wait until no job of the judge runs much too long, and the node takes jobs."""

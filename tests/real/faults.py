@@ -1,0 +1,34 @@
+"""What the lists of faults have in common. Each scheduler has its list in NAME_faults.py."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tests.real.judge import Judge
+from tests.real.machines import Machine
+
+
+@dataclass(frozen=True)
+class Fault:
+    strike: Callable[[Judge, Machine, Machine], None]  # It gets the leader and the standby.
+    may_lose: bool
+    within: float  # Users are served again after this many seconds, on a busy machine.
+
+    @property
+    def name(self) -> str:
+        return self.strike.__name__
+
+
+class Faults(list[Fault]):
+    def fault(self, *, may_lose: bool = False, within: float = 30) -> Callable:
+        """Return a decorator that adds its function to this list."""
+        return lambda strike: self.append(Fault(strike, may_lose, within)) or strike
+
+
+def is_degraded(judge: Judge, reason: str) -> None:
+    cluster = judge.cluster
+    cluster.login.wait_for(f"{cluster.hadelect} status | grep '^degraded.*{reason}'", 75)
+
+
+def takes_over(judge: Judge, standby: Machine) -> None:
+    standby.wait_for(f"pgrep -x {judge.cluster.controllers.program[:15]}", 75)
+    judge.is_served_again()
