@@ -55,11 +55,28 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
             ids = {"first_void_id": fields.get("first"), "last_void_id": fields.get("last")}
             losses.append({"time": entry["time"], "member": entry["member"], **ids, "jobs": []})
         elif kind is Kind.JOB_LOST:
-            own = [loss for loss in losses if loss["member"] == entry["member"]]
             known = {key: fields.get(key) or None for key in ("user", "directory", "script")}
-            for loss in own[-1:]:
-                loss["jobs"].append({"id": fields.get("job"), **known})
+            _add_job(losses, entry["member"], {"id": fields.get("job"), **known})
     return losses
+
+
+def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
+    """The old leader may name a job later, and again after each start of its daemon."""
+    own = [loss for loss in losses if loss["member"] == member]
+    void = [loss for loss in losses if _is_void(job["id"], loss)]
+    for loss in (void or own)[-1:]:
+        if job["id"] not in (known["id"] for known in loss["jobs"]):
+            loss["jobs"].append(job)
+
+
+def _is_void(job: object, loss: Loss) -> bool:
+    first, last = loss["first_void_id"], loss["last_void_id"]
+    return (
+        isinstance(job, int)
+        and isinstance(first, int)
+        and isinstance(last, int)
+        and first <= job <= last
+    )
 
 
 def _bring_back(loss: Loss, first_void: object) -> None:

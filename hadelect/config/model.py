@@ -173,6 +173,11 @@ class Config:
         return self.members + self.witnesses
 
     @property
+    def saved_copies(self) -> Path:
+        """The replication daemon makes one directory for each saved copy here."""
+        return self.state_dir / "replication" / "aside"
+
+    @property
     def hooks_take(self) -> float:
         """Seconds for which hooks and the last copy of the state may delay a planned stop, at most.
 

@@ -113,7 +113,7 @@ def program_body(config: Config) -> Body:
     return {
         "argv": list(argv),
         "environment": [list(pair) for pair in controllee.environment],
-        "defaults": [list(pair) for pair in default_environment(controllee).items()],
+        "defaults": [list(pair) for pair in default_environment(config).items()],
         "user": user_of(controllee) if argv and controllee.user else None,
     }
 

@@ -48,6 +48,8 @@ class PoolScheduler:
     def is_run_by(self, process: Process) -> bool:
         """Return False if the process names another configuration, and does not use our state."""
         program = self._program
+        if program.is_known_by_state and self._state:
+            return self._has_state(process.open_files)
         named = program.named_configuration(process.argv, process.environ)
         if not named:
             return True

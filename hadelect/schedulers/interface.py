@@ -98,6 +98,8 @@ class Program:
 
     # --- Which processes are this pool's scheduler? See instance.py. ---
 
+    is_known_by_state = False  # Several of its kind share a configuration, but never a state.
+
     def own_users(self) -> list[str]:
         """Return the names or numbers of the users that it becomes by itself."""
         return []

@@ -27,6 +27,7 @@ class Ran:
     code: int | None  # None means that it did not end in time.
     output: str = ""
     complaint: str = ""  # This is its last line on stderr, or why it could not be run.
+    errors: str = ""  # This is all of its stderr.
 
 
 def find_tool(name: str, beside: str = "") -> str | None:
@@ -55,7 +56,7 @@ def run_tool(
     except OSError as error:
         return Ran(127, complaint=f"{argv[0]}: {error.strerror}")
     last = done.stderr.strip().rpartition("\n")[2]
-    return Ran(done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT])
+    return Ran(done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT], done.stderr)
 
 
 def read_below(top: Path, path: Path) -> bytes:

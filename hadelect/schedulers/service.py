@@ -5,15 +5,17 @@
 | Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
 | Are users served now? | `ask` |
 | How is the scheduler stopped? | `before_stop`, `after_stop` |
-| What must be repaired after an unplanned end, and what was lost? | `plan_start`, `clean_up` |
+| What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
+| What was lost? | `plan_start`, `lost_in` |
 
 Every method may block. The daemon calls it in a thread, and an error in it is only a warning.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
+from pathlib import Path
 
 from hadelect.config.model import Config
 from hadelect.core.messages import Facts
@@ -59,7 +61,7 @@ class LostJob:
     id: int
     user: str
     directory: str
-    script: str  # This is the path of our copy.
+    script: str  # This is the path of our copy, or of the user's own program.
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +86,14 @@ class Service(ABC):
     def __init__(self, config: Callable[[], Config]) -> None:
         """`config` returns the configuration in force, which a reload may change."""
         self._config = config
+        self.pid = 0  # The daemon sets this to the scheduler's process on this member, or to 0.
+
+    def environment(self) -> dict[str, str]:
+        """Return the variables that the scheduler gets unless the administrator has set them."""
+        return {}
+
+    def tend(self) -> None:  # noqa: B027 - Most schedulers need nothing.
+        """Do regular work for the users. The leader calls this while they are served."""
 
     @abstractmethod
     def ask(self, *, leads: bool) -> Answer:
@@ -121,6 +131,10 @@ class Service(ABC):
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Plan a start. The pool knows that all ids before `given` were used; 0 means none."""
         return StartPlan(given)
+
+    def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterable[LostJob]:
+        """Return the jobs with void ids in a saved copy. Each path of STATE_FILE is in it."""
+        return ()
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
         """Clean up when the scheduler serves again after trouble. Return what failed, or "".

@@ -1,7 +1,7 @@
 """The schedulers that hadelect knows. No other file imports their modules."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec, PoolView
@@ -13,7 +13,7 @@ from hadelect.schedulers.interface import Advertiser, Findings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
 
-MODULES = (htcondor.MODULE, slurm.MODULE, torque.MODULE)
+MODULES = (htcondor.MODULE, htcondor.SCHEDD_MODULE, slurm.MODULE, torque.MODULE)
 NAMES = ", ".join(module.name for module in MODULES)
 
 
@@ -28,22 +28,27 @@ def module_of(path: str) -> Module | None:
     return next(known, None) if name else None
 
 
+def _module_that_starts(argv: Sequence[str]) -> Module | None:
+    return next((one for one in MODULES if argv and one.started == Path(argv[0]).name), None)
+
+
 def program_of(spec: ControlleeSpec) -> Program:
     """Nothing is known of a program behind another wrapper, or behind another manager."""
     module = module_of(spec.argv[0]) if spec.argv else None
     return module.program(spec) if module else Program(spec)
 
 
-def default_environment(spec: ControlleeSpec) -> dict[str, str]:
+def default_environment(config: Config) -> dict[str, str]:
     """Return the variables that the scheduler gets unless the administrator has set them."""
-    found = (module.program.default_environment(spec) for module in MODULES)
-    return next(filter(None, found), {})
+    found = (module.program.default_environment(config.controllee) for module in MODULES)
+    service = service_of(lambda: config)
+    return next(filter(None, found), {}) | (service.environment() if service else {})
 
 
 def with_built_in_probe(config: Config) -> Config:
-    """Add the program's own probe, if it has one and <X>_CHECK is not set."""
+    """Add the program's own probe, if it has one, unless <X>_CHECK or HAD_SCHEDULER is set."""
     key, built_in = CommandKind.CHECK.value, program_of(config.controllee).built_in_probe()
-    if built_in is None or key in dict(config.errands):
+    if built_in is None or config.scheduler or key in dict(config.errands):
         return config
     probe, check = built_in
     return replace(config, errands=(*config.errands, (key, probe)), check=check)
@@ -66,7 +71,7 @@ def wrong_module(config: Config) -> Iterator[str]:
     if config.scheduler and (module is None or module.service is None):
         known = " or ".join(one.name for one in MODULES if one.service)
         yield f"HAD_SCHEDULER: {config.scheduler} is not known; write {known}, or remove the line"
-    elif module and not config.witness and module is not module_of(next(iter(argv), "")):
+    elif module and not config.witness and module is not _module_that_starts(argv):
         yield (
             f"HAD_SCHEDULER: with {module.name}, hadelect must start {module.started} itself; set"
             f" {config.controllee.name} to the full path of that program, or remove the line"
@@ -89,11 +94,11 @@ def background_warnings(config: Config) -> Iterator[str]:
 def advice_on(config: Config) -> Iterator[str]:
     """Yield what is allowed, but could be better."""
     yield from program_of(config.controllee).advice()
-    module = module_of(next(iter(config.controllee.argv), ""))
+    module = _module_that_starts(config.controllee.argv)
     if module and module.service and not config.scheduler:
         yield (
-            f"with HAD_SCHEDULER = {module.name}, `status` is OK only while users are served, and"
-            f" no job id is given twice: docs/admin/{module.name}.md"
+            f"with HAD_SCHEDULER = {module.name}, `status` is OK only while users are served:"
+            f" docs/admin/{module.name}.md"
         )
 
 
@@ -112,7 +117,7 @@ def recipe_named(text: str) -> Recipe:
 def recipe_in(settings: Settings) -> Recipe:
     """Return the recipe of the program that this configuration runs. Raises SetupError."""
     program = settings.text(settings.controllee)
-    module = next((one for one in MODULES if one.started == Path(program).name), None)
+    module = _module_that_starts([program])
     return module.recipe() if module else Recipe(program)
 
 

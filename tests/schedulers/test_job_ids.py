@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.schedulers.service import LostJob
-from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
+from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 
 JOBS = b"the records of the jobs"
@@ -20,7 +20,7 @@ class State:
     def __init__(self, home: Path, **settings: str):
         self.path = home / "state"
         self.path.mkdir()
-        self.planner = Planner(self.path, IdRange.of(settings), home / "lost-jobs")
+        self.planner = Planner(self.path, id_range_of(settings), home / "lost-jobs")
 
     def save(self, next_id, name="job_state", protocol=SLURM_24_11):
         (self.path / name).write_bytes(HEADER.pack(MAGIC, protocol, 0, next_id) + JOBS)
@@ -88,7 +88,7 @@ def test_an_older_state_goes_on_above_what_the_pool_remembers(state, is_unplanne
     ],
 )
 def test_the_margin_follows_from_slurms_limits(settings, margin):
-    assert IdRange.of(settings).margin == margin
+    assert id_range_of(settings).margin == margin
 
 
 def test_ids_begin_again_after_the_highest(tmp_path):
@@ -103,7 +103,7 @@ def test_ids_begin_again_after_the_highest(tmp_path):
 
 @given(st.integers(1, 99_999), st.integers(0, 40_000))
 def test_the_later_id_is_known_across_the_end_of_the_range(start, steps):
-    ids = IdRange.of({"maxjobid": "100000"})
+    ids = id_range_of({"maxjobid": "100000"})
     end = ids.plus(start, steps)
     assert 1 <= end < 100_000
     assert ids.later(start, end) == ids.later(end, start) == ids.later(end, 0) == end

@@ -22,7 +22,7 @@ from hadelect.core.vocabulary import Cause, CommandKind, Outcome
 from hadelect.runtime.driver import ErrandPort
 from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
-from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
+from hadelect.schedulers.service import Answer, Counter, LostJob, Service, StartPlan
 
 T = TypeVar("T")
 STEP_SECONDS = 10.0
@@ -221,6 +221,10 @@ class ServiceErrands:
             self._log(Kind.SERVICE_WARNING, because=plan.warning)
         if plan.void is not None:
             self._log(Kind.IDS_VOID, first=plan.void[0], last=plan.void[1], jobs=len(plan.lost))
-        for job in plan.lost:
-            user, directory = (printable(text)[:LONGEST_TEXT] for text in (job.user, job.directory))
-            self._log(Kind.JOB_LOST, job=job.id, user=user, directory=directory, script=job.script)
+        self.tell_of_jobs(plan.lost)
+
+    def tell_of_jobs(self, lost: Sequence[LostJob]) -> None:
+        for job in lost:
+            texts = (job.user, job.directory, job.script)
+            user, directory, script = (printable(text)[:LONGEST_TEXT] for text in texts)
+            self._log(Kind.JOB_LOST, job=job.id, user=user, directory=directory, script=script)

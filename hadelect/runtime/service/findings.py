@@ -28,6 +28,7 @@ class Timing:
     # The leader must get answers for this long while two others get none. After a stall, all
     # members get their answers within this time.
     disagreement: float = 14.0
+    tend: float = 20.0  # Between two rounds of a module's regular work.
     clean_up: float = 25.0  # Slurm ignores a missing job for 20 s after its start.
 
 

@@ -33,7 +33,8 @@ from hadelect.core.vocabulary import CommandKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands, Supervisor, call
 from hadelect.runtime.service.findings import Findings, Timing
-from hadelect.runtime.service.ledger import Ledger
+from hadelect.runtime.service.ledger import MENTIONED_SECONDS, Ledger
+from hadelect.runtime.service.saved_jobs import SavedJobs
 from hadelect.runtime.service.stuck import ThreadWatch
 from hadelect.runtime.service.verdict import (
     AGREEING,
@@ -108,7 +109,9 @@ class ServiceWatch(Observer):
     async def keep(self) -> None:
         """Run until cancelled."""
         try:
-            await asyncio.gather(self._look_again_and_again(), self.ledger.keep())
+            await asyncio.gather(
+                self._look_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
+            )
         finally:
             for task in (*self._of_run, *filter(None, [self._killing])):
                 task.cancel()
@@ -133,6 +136,7 @@ class ServiceWatch(Observer):
             report = peer.standing.service if peer.standing else None
             if report is not None and self.ledger.hear(report.ids):
                 self._publish()
+        self._service.pid = new.controllee.pid
         if (runs_on := self._where_it_runs(new)) != self._runs_on:
             self._begin_run(runs_on)
 
@@ -153,7 +157,7 @@ class ServiceWatch(Observer):
         self._has_news.set()
         parts: list[Coroutine[Any, Any, None]] = [self._ask_again_and_again()] if runs_on else []
         if runs_on == self._driver.rules.me:
-            parts += [self._end_if_stuck(), self._clean_up()]
+            parts += [self._end_if_stuck(), self._clean_up(), self._tend()]
         self._of_run = [asyncio.get_running_loop().create_task(part) for part in parts]
 
     # --- Are users served? ---
@@ -279,6 +283,15 @@ class ServiceWatch(Observer):
             lambda number: MakeWay(number, to, obstacle.text, cannot_save), "hadelect"
         )
 
+    async def _name_lost_jobs(self) -> None:
+        saved = SavedJobs(self._service, self._deps.config().saved_copies)
+        while True:
+            await asyncio.sleep(self._timing.look)
+            loss = self.ledger.newest
+            if self.errands is not None and time.time() - loss.lost_at < MENTIONED_SECONDS:
+                jobs = await call(partial(saved.new_in, loss), seconds=None)
+                self.errands.tell_of_jobs(() if isinstance(jobs, Exception) else jobs)
+
     # --- Before a planned move ---
 
     async def own_facts(self) -> Facts:
@@ -311,6 +324,14 @@ class ServiceWatch(Observer):
         return cannot_reach(rules.me, unserved) if serves_here else ""
 
     # --- On the leader ---
+
+    async def _tend(self) -> None:
+        """A module's error is not told here: its other checks find the cause."""
+        while True:
+            is_served = self._is_served()
+            if is_served:
+                await call(self._service.tend, seconds=None)
+            await asyncio.sleep(self._timing.tend if is_served else self._timing.look / 5)
 
     async def _clean_up(self) -> None:
         """Run the module's clean-up after an unplanned end, and after a question that has failed.

@@ -1,15 +1,21 @@
-"""HTCondor's negotiator."""
+"""HTCondor's negotiator, and its job queue, the schedd."""
 
 from hadelect.schedulers.htcondor.collector_ad import CollectorAd
-from hadelect.schedulers.htcondor.program import NEGOTIATOR, CondorDaemon
-from hadelect.schedulers.htcondor.recipe import HTCondorRecipe
+from hadelect.schedulers.htcondor.negotiator import NegotiatorService
+from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, CondorDaemon, Schedd
+from hadelect.schedulers.htcondor.recipe import NegotiatorRecipe, ScheddRecipe
+from hadelect.schedulers.htcondor.schedd import ScheddService
 from hadelect.schedulers.interface import Module
 
 MODULE = Module(
     "htcondor",
     NEGOTIATOR,
     CondorDaemon,
-    HTCondorRecipe,
-    advertiser=CollectorAd,
+    NegotiatorRecipe,
+    NegotiatorService,
+    CollectorAd,
     append_only=("Accountantnew.log",),
+)
+SCHEDD_MODULE = Module(
+    "schedd", SCHEDD, Schedd, ScheddRecipe, ScheddService, append_only=(JOB_LOG,)
 )

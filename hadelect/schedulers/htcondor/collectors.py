@@ -5,12 +5,12 @@ All functions block. Without condor_status nobody knows anything, and nothing is
 """
 
 import contextlib
-import shutil
-import subprocess
-from collections.abc import Sequence
+import shlex
+from collections.abc import Mapping, Sequence
 from threading import Thread
 
 from hadelect.config.model import Address
+from hadelect.schedulers.htcondor.tools import Tools
 
 ENOUGH = 0.8  # Of the ads that the fullest collector has.
 ANSWER_SECONDS = 20.0
@@ -20,28 +20,33 @@ KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "Id
 Counts = dict[str, int]  # By kind.
 
 
-def lacks_ads(me: Address, members: Sequence[Address]) -> str:
+def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
     """Why our collector is not full enough; "" = it is, or no other one answers."""
-    counts = _ask_all(list({me.host, *(member.host for member in members)}))
+    collectors = tools.collectors_of([me.host, *(member.host for member in members)])
+    counts = _ask_all(tools, collectors)
     ours = counts.pop(me.host)
-    others = [one for one in counts.values() if one is not None]
+    others = {host: one for host, one in counts.items() if one is not None}
     if not others:
         return ""
     if ours is None:
         return f"the collector on {me.host} does not answer"
     for kind in KINDS:
-        most = max(one[kind] for one in others)
+        most, fullest = max((one[kind], host) for host, one in others.items())
         if ours[kind] < ENOUGH * most:
-            return f"the collector on {me.host} knows {ours[kind]} of {most} {kind}"
+            return (
+                f"the collector on {me.host} knows {ours[kind]} of {most} {kind}; to fill it now,"
+                f" run `condor_reconfig -pool {shlex.quote(collectors[fullest])} -all` twice"
+            )
     return ""
 
 
-def could_match_instead(me: Address, members: Sequence[Address]) -> list[Address]:
+def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -> list[Address]:
     """The members whose collectors know slots and idle jobs, if ours does not."""
-    if _can_match(_ask(me.host, "-limit", "1")):
+    collectors = tools.collectors_of([me.host, *(member.host for member in members)])
+    if _can_match(_ask(tools, collectors.pop(me.host), "-limit", "1")):
         return []
     others = [member for member in members if member.host != me.host]
-    counts = _ask_all([member.host for member in others], "-limit", "1")
+    counts = _ask_all(tools, collectors, "-limit", "1")
     return [member for member in others if _can_match(counts[member.host])]
 
 
@@ -49,14 +54,16 @@ def _can_match(counts: Counts | None) -> bool:
     return counts is not None and all(counts.values())
 
 
-def _ask_all(hosts: Sequence[str], *options: str) -> dict[str, Counts | None]:
+def _ask_all(
+    tools: Tools, collectors: Mapping[str, str], *options: str
+) -> dict[str, Counts | None]:
     """At the same time, because a machine that is off takes long."""
-    counts: dict[str, Counts | None] = dict.fromkeys(hosts)
+    counts: dict[str, Counts | None] = dict.fromkeys(collectors)
 
     def ask(host: str) -> None:
-        counts[host] = _ask(host, *options)
+        counts[host] = _ask(tools, collectors[host], *options)
 
-    threads = [Thread(target=ask, args=(host,), daemon=True) for host in hosts]
+    threads = [Thread(target=ask, args=(host,), daemon=True) for host in collectors]
     for thread in threads:
         with contextlib.suppress(RuntimeError):  # No thread can be had: it does not answer.
             thread.start()
@@ -65,21 +72,13 @@ def _ask_all(hosts: Sequence[str], *options: str) -> dict[str, Counts | None]:
     return counts
 
 
-def _ask(host: str, *options: str) -> Counts | None:
+def _ask(tools: Tools, collector: str, *options: str) -> Counts | None:
     """None = it does not answer."""
-    program, counts = shutil.which("condor_status"), {}
-    if program is None:
-        return None
+    counts = {}
     for kind, selection in KINDS.items():
-        try:
-            names = subprocess.run(
-                [program, "-pool", host, *selection, *options, "-af", "Name"],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=ANSWER_SECONDS,
-                check=True,
-            ).stdout
-        except (OSError, subprocess.SubprocessError):
+        words = ("condor_status", "-pool", collector, *selection, *options, "-af", "Name")
+        ran = tools.run(*words, seconds=ANSWER_SECONDS)
+        if ran.code != 0:
             return None
-        counts[kind] = len(names.splitlines())
+        counts[kind] = len(ran.output.splitlines())
     return counts

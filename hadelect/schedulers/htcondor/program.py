@@ -10,9 +10,11 @@ from typing import Any
 
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ErrandSpec, PoolView
 from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
+from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.interface import Findings, Program, StatePlace, is_path
 
-NEGOTIATOR = "condor_negotiator"
+NEGOTIATOR, SCHEDD = "condor_negotiator", "condor_schedd"
+JOB_LOG = "job_queue.log"
 USUAL_CONFIGS = (Path("/etc/condor/condor_config"), Path("/usr/local/etc/condor_config"))
 ANSWER_SECONDS = 5.0
 
@@ -22,17 +24,17 @@ class CondorDaemon(Program):
 
     @staticmethod
     def is_called(name: str) -> bool:
-        return name.startswith("condor_")
+        return name.startswith("condor_") and name != SCHEDD
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        return "-f" if CondorDaemon.is_called(name) else ""
+        return "-f" if name.startswith("condor_") else ""
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
         """A script may start the negotiator. A condor_master has a family of its own."""
         started = Path(spec.argv[0]).name if spec.argv else ""
-        is_daemon = spec.name.upper() == "NEGOTIATOR" or CondorDaemon.is_called(started)
+        is_daemon = spec.name.upper() == "NEGOTIATOR" or started.startswith("condor_")
         if not is_daemon or started == "condor_master":
             return {}
         own = defaults.FOR_NEGOTIATORS if started == NEGOTIATOR else {}
@@ -64,11 +66,11 @@ class CondorDaemon(Program):
         return self.started == NEGOTIATOR
 
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        return collectors.lacks_ads(me, members)
+        return collectors.lacks_ads(Tools(self.argv, self.environ), me, members)
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
         because = f"the collector on {me.host} knows no slots or no idle jobs, and another does"
-        return collectors.could_match_instead(me, members), because
+        return collectors.could_match_instead(Tools(self.argv, self.environ), me, members), because
 
     @staticmethod
     async def check_machines(pool: PoolView, seconds: float) -> Findings:
@@ -77,6 +79,19 @@ class CondorDaemon(Program):
     @staticmethod
     async def rival_at(ip: str, port: int, seconds: float) -> str:
         return condor_had.RUNS if await condor_had.is_condor_daemon_at(ip, port, seconds) else ""
+
+
+class Schedd(CondorDaemon):
+    is_known_by_state = True
+
+    @staticmethod
+    def is_called(name: str) -> bool:
+        return name == SCHEDD
+
+    @staticmethod
+    def foreground_option(name: str) -> str:
+        """CondorDaemon answers for all daemons of HTCondor."""
+        return ""
 
 
 def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> StatePlace | None:

@@ -1,13 +1,14 @@
-"""How `hadelect init` sets up HTCondor's negotiator."""
+"""How `hadelect init` sets up HTCondor's negotiator and its schedd. condor_config_val answers."""
 
 import os
 import shlex
 from pathlib import Path
 
 from hadelect.config import parser, values
-from hadelect.config.errors import ConfigError, Refused
-from hadelect.config.own_entry import this_host
-from hadelect.config.schema import builtins
+from hadelect.schedulers.htcondor.machines import host_of
+from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
+from hadelect.schedulers.htcondor.program import NEGOTIATOR, SCHEDD, USUAL_CONFIGS
+from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.recipe import (
     Pool,
     Recipe,
@@ -16,69 +17,138 @@ from hadelect.schedulers.recipe import (
     deploy,
     guard_lines,
     host_in,
-    short_name,
+    installed,
+)
+
+SETTINGS = (
+    *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
+    *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
 )
 
 
-class HTCondorRecipe(Recipe):
-    pool, example = "condor", "htcondor"
-    CONF = "/etc/condor/condor_config"
-    OURS = ("NEGOTIATOR", "HAD", "REPLICATION")
+class CondorRecipe(Recipe):
+    example = "htcondor"
 
-    def __init__(self) -> None:
-        host, path = this_host(), Path(os.environ.get("CONDOR_CONFIG") or self.CONF)
+    def __init__(self, program: str) -> None:
+        installed("condor_config_val")
         try:
-            self._macros = parser.read(path, (), {}, builtins(host.name, host.addresses)).macros
-        except ConfigError:
-            text = f"{path} cannot be read; install HTCondor, or set CONDOR_CONFIG"
-            raise SetupError(text) from None
-        super().__init__(self._value("$(NEGOTIATOR)"))
-        self._collectors = [host_in(one) for one in self._list("COLLECTOR_HOST")]
-        shared_port = f":{self._value('$(SHARED_PORT_PORT)')}"
-        self.members = [
-            host_in(entry) if "?" in entry or entry.endswith(shared_port) else entry
-            for entry in self._list("HAD_LIST")
-        ] or (self._collectors if len(self._collectors) > 1 else [])
-        self.state = (Path(self._value("$(ACCOUNTANT_DATABASE_FILE:$(SPOOL)/Accountantnew.log)")),)
-
-    def _value(self, text: str) -> str:
-        try:
-            return self._macros.expand(text).strip()
-        except Refused as refused:
-            raise SetupError(f"HTCondor's {text}: {refused}; correct it") from refused
+            self._settings = Tools([program], os.environ).settings(*SETTINGS)
+        except OSError as error:
+            remedy = "correct it, or set CONDOR_CONFIG"
+            raise SetupError(
+                f"HTCondor's configuration cannot be read ({error}); {remedy}"
+            ) from None
+        super().__init__(self._settings[program.removeprefix("condor_").upper()])
+        named = os.environ.get("CONDOR_CONFIG", "")
+        self._conf = str(Path(named).absolute()) if Path(named).is_file() else named
 
     def _list(self, name: str) -> list[str]:
-        return [entry.strip("<>") for entry in values.entries(self._value(f"$({name})"))]
+        return list(values.entries(self._settings[name]))
+
+    def _environment(self, *more: str) -> str:
+        """Return the value for <X>_ENVIRONMENT. The daemon must read what `init` has read."""
+        return ";".join([*([f"CONDOR_CONFIG={self._conf}"] if self._conf else []), *more])
+
+    def _installation(self, name: str) -> tuple[str, str]:
+        """Return the command that has HTCondor read this file of ours last, and the file then."""
+        ours = shlex.quote(f"{deploy()}/htcondor/{name}")
+        if directories := self._list("LOCAL_CONFIG_DIR"):
+            place = shlex.quote(f"{directories[-1]}/{name}")
+            return f"cp {ours} {place}", place
+        place = shlex.quote(self._conf or str(USUAL_CONFIGS[0]))
+        return f"cat {ours} >> {place}", place
+
+
+class NegotiatorRecipe(CondorRecipe):
+    pool = "condor"
+
+    def __init__(self) -> None:
+        super().__init__(NEGOTIATOR)
+        collectors = [host_of(entry) for entry in self._list("COLLECTOR_HOST")]
+        shared_port = f":{self._settings['SHARED_PORT_PORT']}"
+        self.members = [
+            host_in(entry) if "?" in entry or entry.endswith(shared_port) else entry
+            for entry in (entry.strip("<>") for entry in self._list("HAD_LIST"))
+        ] or (collectors if len(collectors) > 1 else [])
+        usual = f"{self._settings['SPOOL']}/Accountantnew.log"
+        self.state = (Path(self._settings["ACCOUNTANT_DATABASE_FILE"] or usual),)
 
     def lines(self, guard: str) -> str:
-        has_primary = self._value("$(HAD_USE_PRIMARY)").lower() in parser.TRUE
+        has_primary = self._settings["HAD_USE_PRIMARY"].lower() in parser.TRUE
+        environment = self._environment()
         return f"""\
+# hadelect checks that users are served, and sends their priorities to the collectors.
+HAD_SCHEDULER   = htcondor
 # In the foreground. It becomes condor by itself.
 NEGOTIATOR      = {self.program}
 NEGOTIATOR_ARGS = -f
+{environment and f"NEGOTIATOR_ENVIRONMENT = {environment}"}
 {"HAD_USE_PRIMARY = true" * has_primary}
 {guard_lines(guard)}"""
 
     def preparations(self, pool: Pool) -> list[Step]:
-        ours = "/etc/condor/config.d/99-hadelect.config"
-        commands = [f"cp {deploy()}/htcondor/99-hadelect.config {ours}"]
-        named = map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST")))
-        if len(stay := [name for name in dict.fromkeys(named) if name not in self.OURS]) > 2:
+        install, ours = self._installation("99-hadelect.config")
+        commands = [install]
+        named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
+        if len(stay := [name for name in named if name not in NOT_FOR_THE_MASTER]) > 2:
             commands.append(f"echo {shlex.quote('DAEMON_LIST = ' + ', '.join(stay))} >> {ours}")
         text = (
             "Take the negotiator from condor_master. Each member's init prints its own lines; here:"
         )
         steps = [Step(text, tuple(commands))]
-        hosts = [entry.host for entry in pool.members]
-        if not set(map(short_name, hosts)) <= set(map(short_name, self._collectors)):
+        known = self._list("COLLECTOR_HOST")
+        wanted = dict.fromkeys(
+            [*known, *(collector_entry(one.host, known) for one in pool.members)]
+        )
+        if list(wanted) != known:
             text = (
-                "On every machine of the pool, write this line into a file of /etc/condor/config.d."
-                " Run condor_reconfig on all but the members:"
+                "On every machine of the pool, write this line into a file of HTCondor's config.d."
+                " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
             )
-            steps.append(Step(text, (f"COLLECTOR_HOST = {', '.join(hosts)}",)))
+            steps.append(Step(text, (f"COLLECTOR_HOST = {', '.join(wanted)}",)))
         return steps
 
     def stops(self, pool: Pool) -> list[Step]:
         text = "On every member, last where the negotiator runs (never condor_restart):"
         stop = "condor_reconfig; while pgrep condor_negotiat >/dev/null; do sleep 1; done"
         return [Step(text, (stop,))]
+
+
+class ScheddRecipe(CondorRecipe):
+    """It is a new schedd, beside any that condor_master runs."""
+
+    pool = "schedd"
+    needs_address = True
+    PORT = 9615
+
+    def __init__(self) -> None:
+        super().__init__(SCHEDD)
+        self.state = (Path("/var/lib/condor/ha-spool"),)
+        self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}
+
+    def lines(self, guard: str) -> str:
+        own = ("_CONDOR_SPOOL=$(STATE_FILE)", "_CONDOR_SCHEDD_NAME=ha-schedd@")
+        return f"""\
+# hadelect checks that users are served, and gives no cluster id twice.
+HAD_SCHEDULER  = schedd
+# In the foreground, with a port, a spool and a name of its own. It becomes condor by itself.
+HAD_CONTROLLEE = SCHEDD
+SCHEDD         = {self.program}
+SCHEDD_ARGS    = -f -p {self.PORT}
+SCHEDD_ENVIRONMENT  = {self._environment(*own)}
+SCHEDD_STOP_TIMEOUT = 120
+{guard_lines(guard)}"""
+
+    def preparations(self, pool: Pool) -> list[Step]:
+        spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
+        install, _ = self._installation("60-hadelect-schedd.config")
+        steps = [Step("On every member, make the spool, and let users submit:", (spool, install))]
+        if pool.address is not None:
+            ip = pool.address.interface.ip
+            host = f"[{ip}]" if ip.version == 6 else ip
+            text = "Each user needs a token, and this line in the shell's profile:"
+            steps.append(Step(text, (f"export _CONDOR_SCHEDD_HOST={host}:{self.PORT}",)))
+        return steps
+
+    def stops(self, pool: Pool) -> list[Step]:
+        return []

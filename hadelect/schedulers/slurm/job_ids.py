@@ -18,8 +18,9 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import TypeVar
 
+from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Counter, LostJob, StartPlan
 from hadelect.schedulers.slurm import repair
@@ -35,33 +36,14 @@ NAMING_SECONDS = (
 CLOCKS_APART = 300  # munge allows no more between two machines.
 
 
-@dataclass(frozen=True, slots=True)
-class IdRange:
+def id_range_of(settings: Mapping[str, str]) -> IdRange:
     """Ids run from FirstJobId to below MaxJobId, and then begin again."""
-
-    first: int
-    size: int
-    margin: int
-
-    @classmethod
-    def of(cls, settings: Mapping[str, str]) -> Self:
-        first = number_in(settings, "firstjobid", 1)
-        size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
-        age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
-        turnovers = math.ceil(UNKNOWN_SECONDS / age) if age else 1
-        margin = number_in(settings, "maxjobcount", 10_000) * turnovers
-        return cls(first, size, min(margin, size // 4))
-
-    def steps(self, start: int, end: int) -> int:
-        return (end - start) % self.size
-
-    def later(self, one: int, other: int) -> int:
-        """An id that is not in the range is from before a change of FirstJobId or MaxJobId."""
-        is_ahead = 0 <= other - self.first <= self.size and self.steps(one, other) < self.size // 2
-        return other if is_ahead else one
-
-    def plus(self, start: int, steps: int) -> int:
-        return self.first + (start - self.first + steps) % self.size
+    first = number_in(settings, "firstjobid", 1)
+    size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
+    age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
+    turnovers = math.ceil(UNKNOWN_SECONDS / age) if age else 1
+    margin = number_in(settings, "maxjobcount", 10_000) * turnovers
+    return IdRange(first, size, min(margin, size // 4))
 
 
 def counter_in(path: Path) -> Counter | None:

@@ -23,7 +23,7 @@ from hadelect.schedulers.slurm.fitness import (
     usable_files,
     wrong_role,
 )
-from hadelect.schedulers.slurm.job_ids import IdRange, Planner, counter_in
+from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
 
@@ -256,11 +256,11 @@ class SlurmService(Service):
         all_saved_at = 0.0
         with contextlib.suppress(OSError):
             all_saved_at = min(counter.saved_at, (self._state(conf) / RARELY_SAVED).stat().st_mtime)
-        next_id = max(counter.next_id, IdRange.of(conf.values).first)
+        next_id = max(counter.next_id, id_range_of(conf.values).first)
         return Counter(next_id, counter.saved_at, all_saved_at)
 
     def later_id(self, one: int, other: int) -> int:
-        return IdRange.of(self._conf.values if self._conf else {}).later(one, other)
+        return id_range_of(self._conf.values if self._conf else {}).later(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         self._has_served = False
@@ -269,7 +269,7 @@ class SlurmService(Service):
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
         state, copies = self._state(conf), self._config().state_dir / LOST_JOBS
-        planner = Planner(state, IdRange.of(conf.values), copies, locked_out_user(conf, state))
+        planner = Planner(state, id_range_of(conf.values), copies, locked_out_user(conf, state))
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:

@@ -1,0 +1,49 @@
+"""Sends the users' priorities to the collectors, where `condor_userprio` reads them.
+
+The negotiator can do that itself, but it then matches nothing while it waits for a dead collector.
+So it sends no accounting ads (defaults.py), and the leader's daemon sends them in its place.
+"""
+
+import re
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from hadelect.schedulers.htcondor.tools import Tools
+
+CYCLE_SECONDS = 600.0  # The negotiator answers only between two cycles.
+SHOWN_SECONDS = 86_400  # `condor_userprio` shows the users of the last day.
+QUESTION = ("-negotiator", "-long", "-modular")
+
+
+def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool) -> None:
+    """If ours `is_only` negotiator, the ads of the last leader are removed. Else users stand twice.
+
+    A collector or a negotiator that does not answer is not reported here, because `status` does so.
+    """
+    names = tools.run("condor_status", "-pool", own, "-negotiator", "-af:V", "Name").output.split()
+    modular = {"USERPRIO_USE_NEGOTIATOR_MODULAR_QUERY": "true"}
+    asked = tools.run("condor_userprio", "-pool", own, *QUESTION, seconds=CYCLE_SECONDS, **modular)
+    if asked.code != 0 or len(names) != 1:
+        return
+    ads = "\n".join(ads_in(asked.output, names[0], int(time.time())))
+    others = f'MyType = "Query"\nRequirements = TARGET.NegotiatorName =!= {names[0]}\n'
+
+    def send(collector: str) -> None:
+        advertise = ("condor_advertise", "-pool", collector)
+        sent = tools.run(*advertise, "-multiple", "UPDATE_ACCOUNTING_AD", given=ads)
+        if sent.code == 0 and is_only:
+            tools.run(*advertise, "INVALIDATE_ACCOUNTING_ADS", given=others)
+
+    with ThreadPoolExecutor(len(collectors)) as threads:
+        list(threads.map(send, collectors))
+
+
+def ads_in(printed: str, quoted_name: str, now: int) -> Iterator[str]:
+    """Yield an ad for each group, and for each user who waits or had a slot in the last day."""
+    more = f'MyType = "Accounting"\nNegotiatorName = {quoted_name}\nLastUpdate = {now}\n'
+    for ad in filter(None, map(str.strip, printed.split("\n\n"))):
+        used = re.search(r"^LastUsageTime = (\d+)$", ad, re.MULTILINE)
+        is_old = used is not None and 0 < int(used[1]) < now - SHOWN_SECONDS
+        if not is_old or "IsAccountingGroup = true" in ad.splitlines():
+            yield f"{ad}\n{more}"

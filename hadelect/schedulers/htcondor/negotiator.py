@@ -1,0 +1,137 @@
+"""HTCondor's negotiator as its users see it. docs/admin/htcondor.md says the same."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import ClassVar
+
+from hadelect.config import parser, values
+from hadelect.config.model import Config
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.htcondor import accounting
+from hadelect.schedulers.htcondor.program import NEGOTIATOR
+from hadelect.schedulers.htcondor.refusals import Refusals
+from hadelect.schedulers.htcondor.service import CondorService
+from hadelect.schedulers.htcondor.tools import Tools, collector_entry
+from hadelect.schedulers.machine import Ran, room_for
+from hadelect.schedulers.service import Answer, Obstacle, Severity
+
+NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
+POLL_SECONDS = 0.25
+ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
+
+
+class NegotiatorService(CondorService):
+    program = NEGOTIATOR
+    compared: ClassVar = {
+        "TRUST_DOMAIN": "TRUST_DOMAIN",
+        "ACCOUNTING_DOMAIN": "ACCOUNTING_DOMAIN",
+        "GROUP_*": "GROUP_.*",
+        "*_LIMIT": r"(?!DETECTED_).*_LIMIT|CONCURRENCY_LIMIT_DEFAULT.*",
+        "PRIORITY_HALFLIFE": "PRIORITY_HALFLIFE",
+        "*_PRIO_FACTOR": ".*_PRIO_FACTOR",
+        "*PREEMPTION*": "PREEMPTION_.*|NEGOTIATOR_CONSIDER_(EARLY_)?PREEMPTION",
+        "NEGOTIATOR_*_RANK": "NEGOTIATOR_.*_RANK",
+        "NEGOTIATOR_*_CONSTRAINT": "NEGOTIATOR_.*_CONSTRAINT",
+    }
+
+    def __init__(self, config: Callable[[], Config]) -> None:
+        super().__init__(config)
+        self._usage = ""  # What the kernel had counted for the negotiator at the last question.
+        self._answering = ""  # The host whose collector knew the negotiator at the last question.
+        self._refusals = Refusals()
+
+    def environment(self) -> dict[str, str]:
+        """A collector that has just started learns of the negotiator in seconds, not minutes."""
+        return {"_CONDOR_NEGOTIATOR_UPDATE_INTERVAL": "10"}
+
+    # --- Are users served? ---
+
+    def ask(self, *, leads: bool) -> Answer:
+        """A healthy negotiator answers no question during a long cycle. So the leader looks whether
+        the kernel runs it, and everybody asks whether a collector knows it.
+        """
+        config, tools = self._config(), self._tools
+        if leads and not self._runs(config.check.timeout):
+            return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
+        hosts = [config.me.host] if leads else [member.host for member in config.members]
+        collectors, because = tools.collectors_of(hosts), ""
+        for host in sorted(hosts, key=lambda one: (one != self._answering, one != config.me.host)):
+            ran = _negotiators(tools, collectors[host])
+            if ran.code == 0 and ran.output.strip():
+                self._answering = host
+                return Answer(Outcome.DONE)
+            unknown = (
+                f"the collector on {host} knows no negotiator; see NegotiatorLog on the leader"
+            )
+            because = because or (unknown if ran.code == 0 else _silent(host, ran))
+        return Answer(Outcome.UNKNOWN, because)
+
+    def _runs(self, seconds: float) -> bool:
+        """Wait until it has run since the last question. An idle one wakes up every 5 s."""
+        deadline = time.monotonic() + seconds
+        while (usage := _usage_of(self.pid)) in {"", self._usage}:
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(POLL_SECONDS)
+        self._usage = usage
+        return True
+
+    def tend(self) -> None:
+        config, tools = self._config(), self._tools
+        collectors = tools.collectors_of([member.host for member in config.members])
+        settings = tools.settings(ONLY_ONE, "COLLECTOR_HOST")
+        everywhere = {*collectors.values(), *values.entries(settings["COLLECTOR_HOST"])}
+        is_only = settings[ONLY_ONE].lower() in parser.TRUE
+        accounting.publish(tools, collectors[config.me.host], sorted(everywhere), is_only=is_only)
+
+    # --- Could this member serve? ---
+
+    def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
+        config, tools = self._config(), self._tools
+        if config.witness:
+            return []
+        try:
+            settings = tools.settings(
+                "DAEMON_LIST", "COLLECTOR_HOST", "COLLECTOR_LOG", "ACCOUNTANT_DATABASE_FILE"
+            )
+        except OSError as error:  # The negotiator that runs has not read this mistake.
+            return [Obstacle(Severity.NOT_READY if leads else Severity.UNABLE, str(error))]
+        host = config.me.host
+        own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
+        found = list(_daemons_of_the_master(settings["DAEMON_LIST"]))
+        if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
+            found += room_for(log.parent, log.stat().st_size if log.exists() else 0)
+        if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
+            return [*found, Obstacle(Severity.UNABLE, _silent(host, ran))]
+        return [*found, *self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))]
+
+
+def _negotiators(tools: Tools, collector: str) -> Ran:
+    return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Name")
+
+
+def _silent(host: str, ran: Ran) -> str:
+    """The tool's own words are general advice, so they are left out if it has run at all."""
+    because = f" ({ran.complaint})" if ran.code == 127 else ""
+    return f"the collector on {host} does not answer{because}; see `systemctl status condor` there"
+
+
+def _daemons_of_the_master(daemon_list: str) -> Iterator[Obstacle]:
+    named = [name for name in values.entries(daemon_list.upper()) if name in NOT_FOR_THE_MASTER]
+    if named:
+        yield Obstacle(
+            Severity.NOT_READY,
+            f"DAEMON_LIST contains {', '.join(named)}, so condor_master may start a second"
+            " negotiator; take that out, and run `condor_reconfig`",
+        )
+
+
+def _usage_of(pid: int) -> str:
+    """Return a text that changes whenever the process runs, or "" if it is stopped or gone."""
+    with contextlib.suppress(OSError):
+        state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        switches = Path(f"/proc/{pid}/status").read_text().partition("voluntary_ctxt_switches")[2]
+        return "" if state == "T" else f"{pid} {fields[10:12]} {switches}"
+    return ""

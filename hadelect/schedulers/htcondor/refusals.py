@@ -1,0 +1,82 @@
+"""Tells a pool whose machines the collector refuses from a pool that has no execute nodes.
+
+Only the collector's log shows a refusal. An address counts as refused if it stands there more than
+once, and the collector has had no ad from that machine since then.
+"""
+
+import contextlib
+import os
+import re
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from hadelect.schedulers.htcondor.tools import Tools
+from hadelect.schedulers.service import Obstacle, Severity
+
+REFUSAL = re.compile(
+    r"^(\S+ \S+) .*?(?:required authentication of (\S+) failed"
+    r"|PERMISSION DENIED to \S+ (?:user )?from host (\S+) for command \d+ \(UPDATE_)",
+    re.MULTILINE,
+)
+ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
+REMEMBERED_SECONDS = 660  # A daemon of HTCondor tries again every five minutes.
+MOST_BYTES = 2**20  # One look reads at most so much of the log.
+SHOWN = 3
+SLOTS = ("-constraint", "SlotID == 1", "-limit", "200")
+
+
+class Refusals:
+    def __init__(self) -> None:
+        self._read = (0, 0)  # The log's inode, and how far we have read it.
+        self._times: dict[str, list[float]] = {}  # The last two refusals of each address.
+
+    def obstacles(self, tools: Tools, collector: str, log: Path) -> Iterator[Obstacle]:
+        """A pool that still has other slots only gets a warning."""
+        with contextlib.suppress(OSError):
+            self._follow(log)
+        self._times = {
+            address: times
+            for address, times in self._times.items()
+            if times[-1] > time.time() - REMEMBERED_SECONDS
+        }
+        if not any(len(times) > 1 for times in self._times.values()):
+            return
+        for address, heard_at in _heard(tools, collector, "-master").items():
+            if heard_at > self._times.get(address, [0])[-1]:
+                self._times.pop(address, None)
+        if refused := sorted(one for one, times in self._times.items() if len(times) > 1):
+            has_slots = bool(_heard(tools, collector, *SLOTS).keys() - refused)
+            named = ", ".join(refused[:SHOWN]) + " and others" * (len(refused) > SHOWN)
+            yield Obstacle(
+                Severity.WARNING if has_slots else Severity.NOT_READY,
+                f"the collector refuses {named}{'' if has_slots else ', and knows no other slots'};"
+                f" see {log}, and compare the tokens and TRUST_DOMAIN of the machines",
+            )
+
+    def _follow(self, log: Path) -> None:
+        """Read the new lines. Raises OSError."""
+        with open(os.open(log, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:  # noqa: PTH123 - It may be a pipe.
+            found, (inode, offset) = os.fstat(file.fileno()), self._read
+            is_same = inode == found.st_ino and offset <= found.st_size
+            start = file.seek(max(offset if is_same else 0, found.st_size - MOST_BYTES))
+            lines = file.read(MOST_BYTES).rpartition(b"\n")[0]
+        self._read = (found.st_ino, start + len(lines))
+        for stamp, unknown, denied in REFUSAL.findall(lines.decode(errors="replace")):
+            at = _time_of(stamp) or (time.time() if inode else 0)
+            self._times[unknown or denied] = [*self._times.get(unknown or denied, [])[-1:], at]
+
+
+def _time_of(stamp: str) -> float:
+    """Return 0 if the log has another format than HTCondor's default."""
+    try:
+        return time.mktime(time.strptime(stamp.partition(".")[0], "%m/%d/%y %H:%M:%S"))
+    except ValueError:
+        return 0
+
+
+def _heard(tools: Tools, collector: str, *selection: str) -> dict[str, int]:
+    """Return when the collector last had such an ad from each address."""
+    words = ("-pool", collector, *selection, "-af", "MyAddress", "LastHeardFrom")
+    found = ADDRESS.findall(tools.run("condor_status", *words).output)
+    return {address: int(at) for address, at in sorted(found)}

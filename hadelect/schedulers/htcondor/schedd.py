@@ -1,0 +1,197 @@
+"""HTCondor's job queue as its users see it. docs/admin/schedd.md says the same.
+
+The schedd writes a job to the disk before it answers. So jobs are lost only if the next schedd
+starts on another copy of job_queue.log. An id here is a cluster id, and stands for all its jobs.
+"""
+
+import contextlib
+import os
+import re
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from itertools import pairwise
+from pathlib import Path
+from typing import ClassVar
+
+from hadelect.config import parser
+from hadelect.config.model import Config
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD
+from hadelect.schedulers.htcondor.service import CondorService
+from hadelect.schedulers.id_range import IdRange
+from hadelect.schedulers.machine import closed_directory, room_for
+from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
+
+MARGIN = 10_000  # A schedd makes fewer clusters in the half minute that nobody may know of.
+HIGHEST_ID = 2**31 - 1
+LAST_BYTES = 16 * 2**20  # Lost jobs are looked for in so much of a saved copy's end.
+OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd) "(.*)"$', re.MULTILINE)
+NUMBERS = [f"SCHEDD_CLUSTER_{name}_VALUE" for name in ("INITIAL", "MAXIMUM", "INCREMENT")]
+NO_ADDRESS = "HAD_SCHEDULER = schedd needs HAD_SERVICE_ADDRESS, and `-p PORT` in SCHEDD_ARGS"
+
+
+class ScheddService(CondorService):
+    program = SCHEDD
+    compared: ClassVar = {
+        "TRUST_DOMAIN": "TRUST_DOMAIN",
+        "UID_DOMAIN": "UID_DOMAIN",
+        "ALLOW_WRITE_SCHEDD": "ALLOW_WRITE_SCHEDD",
+        "SCHEDD_NAME": "SCHEDD_NAME",
+        "SCHEDD_CLUSTER_*": "SCHEDD_CLUSTER_.*",
+        "SYSTEM_PERIODIC_*": "SYSTEM_PERIODIC_.*",
+        "JOB_TRANSFORM_*": "JOB_TRANSFORM_.*",
+        "SUBMIT_REQUIREMENT_*": "SUBMIT_REQUIREMENT_.*",
+    }
+
+    def __init__(self, config: Callable[[], Config]) -> None:
+        super().__init__(config)
+        self._settings: dict[str, str] = {}  # These are the last that could be read.
+        self._read = (b"", 0, 0)  # The log's first line, how far we have read it, and its next id.
+
+    def environment(self) -> dict[str, str]:
+        """Running jobs find the next schedd, because it has the same address and port.
+
+        It asks the collector beside it first, and shares no log with an ordinary schedd.
+        """
+        address = self._config().service_address
+        settings = {
+            "USE_SHARED_PORT": "False",
+            "HAD_USE_PRIMARY": "True",
+            "SCHEDD_LOG": f"$(LOG)/SchedLog.{self._config().pool}",
+            "SCHEDD_INTERVAL": "60",
+            **({"NETWORK_INTERFACE": str(address.interface.ip)} if address else {}),
+        }
+        return {f"_CONDOR_{name}": value for name, value in settings.items()}
+
+    def _read_settings(self) -> dict[str, str]:
+        """Raises OSError."""
+        self._settings = self._tools.settings("JOB_QUEUE_LOG", "CONDOR_FSYNC", *NUMBERS)
+        return self._settings
+
+    def _last_settings(self) -> dict[str, str]:
+        """Raises OSError if they could never be read."""
+        return self._settings or self._read_settings()
+
+    # --- Are users served? ---
+
+    def _endpoint(self) -> str:
+        address = self._config().service_address
+        ports = [value for option, value in pairwise(self._argv) if option in {"-p", "-port"}]
+        if address is None or not ports:
+            return ""
+        ip = address.interface.ip
+        return f"[{ip}]:{ports[-1]}" if ip.version == 6 else f"{ip}:{ports[-1]}"
+
+    def ask(self, *, leads: bool) -> Answer:
+        """Anybody may read the queue. So the second question proves that we are trusted."""
+        endpoint, tools, seconds = self._endpoint(), self._tools, self._config().check.timeout
+        if not endpoint:
+            return Answer(Outcome.UNKNOWN, NO_ADDRESS)
+        words = ("condor_q", "-allusers", "-limit", "1", "-af", "ClusterId")
+        ran = tools.run(*words, seconds=seconds, SCHEDD_HOST=endpoint)
+        if ran.code != 0:
+            is_silent = ran.code is None or "Failed to connect" in ran.errors
+            return Answer(
+                Outcome.FAILED if is_silent else Outcome.UNKNOWN, f"`condor_q`: {ran.complaint}"
+            )
+        if (
+            tools.run("condor_ping", "-address", f"<{endpoint}>", "WRITE", seconds=seconds).code
+            != 0
+        ):
+            return Answer(Outcome.UNKNOWN, f"`condor_ping -address '<{endpoint}>' WRITE` fails")
+        return Answer(Outcome.DONE)
+
+    # --- Could this member serve? ---
+
+    def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
+        """A leader is not moved for a mistake that its successor would have, too."""
+        if self._config().witness:
+            return []
+        grave = Severity.NOT_READY if leads else Severity.UNABLE
+        try:
+            log = Path(self._read_settings()["JOB_QUEUE_LOG"])
+        except OSError as error:
+            return [Obstacle(grave, str(error))]
+        if not log.parent.is_dir():
+            remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
+            return [Obstacle(grave, f"the spool {log.parent} is missing; {remedy}")]
+        found = list(room_for(log.parent, log.stat().st_size if log.exists() else 0))
+        copied = self._config().replication
+        if copied and not any(log.resolve().is_relative_to(one.resolve()) for one in copied.roots):
+            text = f"STATE_FILE does not contain {log}, so the queue is not replicated"
+            found.append(Obstacle(grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG"))
+        if closed := closed_directory("condor", [log.parent]):
+            remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"
+            text = f"the schedd cannot save its queue, because {closed} is closed to condor"
+            found.append(Obstacle(grave, f"{text}; run `{remedy}`"))
+        return found
+
+    # --- After an unplanned end ---
+
+    def _ids(self) -> IdRange:
+        texts = (self._settings.get(name, "") for name in NUMBERS)
+        first, highest, step = (int(text) if text.isdecimal() else 0 for text in texts)
+        first, step = first or 1, step or 1
+        size = max(1, (highest or HIGHEST_ID) - first + 1)
+        return IdRange(first, size, min(MARGIN, size // step // 4) * step)
+
+    def later_id(self, one: int, other: int) -> int:
+        return self._ids().later(one, other)
+
+    def counter(self) -> Counter | None:
+        """Read only the new end of the log. The file is never behind the schedd, so it is "now"."""
+        try:
+            with Path(self._last_settings()["JOB_QUEUE_LOG"]).open("rb") as file:
+                header, (known, start, next_id) = file.readline(80), self._read
+                if header != known or start > os.fstat(file.fileno()).st_size:
+                    start, next_id = 0, 0
+                end = job_log.committed_end(file.fileno(), start)
+                next_id = job_log.next_cluster(file.fileno(), end, start) or next_id
+        except OSError:
+            return None
+        self._read = (header, max(0, end - 1), next_id)  # A record begins with the last newline.
+        return Counter(next_id, time.time(), time.time()) if next_id else None
+
+    def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        """On a shared spool, an unplanned end loses nothing."""
+        settings, self._read = self._read_settings(), (b"", 0, 0)
+        log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
+        is_synced = settings["CONDOR_FSYNC"].lower() in {"", *parser.TRUE}
+        may_lack = is_unplanned and (self._config().replication is not None or not is_synced)
+        if counter is None:
+            text = (
+                f"{log} is missing or has an unknown format, so cluster ids may be given again; for"
+                f" a new queue, set SCHEDD_CLUSTER_INITIAL_VALUE = {ids.plus(given, ids.margin)}"
+            )
+            return StartPlan(given, warning=text if given else "")
+        saved = counter.next_id
+        used = ids.later(saved, given)
+        if used == saved and not may_lack:
+            return StartPlan(saved)
+        new = ids.plus(used, ids.margin)
+        repair = (sys.executable, "-I", "-S", job_log.__file__, log, str(saved), str(new))
+        return StartPlan(new, repair, (saved, ids.plus(new, -1)))
+
+    def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
+        ids, clusters = self._ids(), defaultdict[int, dict[str, str]](dict)
+        for log in copy.glob(f"*/{JOB_LOG}"):
+            with contextlib.suppress(OSError):
+                for number, name, value in OF_CLUSTER.findall(_committed_tail(log)):
+                    if ids.steps(void[0], int(number)) <= ids.steps(*void):
+                        clusters[int(number)][name] = value
+        for number, found in sorted(clusters.items()):
+            yield LostJob(number, *(found.get(name, "") for name in ("Owner", "Iwd", "Cmd")))
+
+
+def _committed_tail(log: Path) -> str:
+    """Raises OSError."""
+    fd = os.open(log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        end = job_log.committed_end(fd)
+        start = max(0, end - LAST_BYTES)
+        return os.pread(fd, end - start, start).decode(errors="replace")
+    finally:
+        os.close(fd)

@@ -1,0 +1,54 @@
+"""What the services of the negotiator and of the schedd have in common."""
+
+import hashlib
+import os
+import re
+from collections import defaultdict
+from typing import ClassVar
+
+from hadelect.core.messages import Facts
+from hadelect.schedulers.htcondor.tools import Tools
+from hadelect.schedulers.service import Service
+
+
+class CondorService(Service):
+    program: ClassVar[str]
+    # These settings must be equal on all head nodes. A name stands for all that fit its pattern.
+    compared: ClassVar[dict[str, str]]
+
+    @property
+    def _argv(self) -> tuple[str, ...]:
+        config = self._config()
+        return config.witnessed_argv or config.controllee.argv or (self.program,)
+
+    @property
+    def _tools(self) -> Tools:
+        return Tools(self._argv, {**os.environ, **dict(self._config().controllee.environment)})
+
+    def facts(self, *, leads: bool) -> Facts:
+        """Defaults are not compared, because they differ while HTCondor is being upgraded."""
+        try:
+            changed = sorted(self._tools.changed_settings())
+        except OSError:
+            return ()
+        own_prefix = f"{self.program.removeprefix('condor_').upper()}."
+        lines = defaultdict[str, list[str]](list)
+        for name, value in changed:
+            for family, pattern in self.compared.items():
+                if re.fullmatch(pattern, name.removeprefix(own_prefix)):
+                    lines[family].append(f"{name} = {' '.join(value.split())}")
+        return tuple([(family, _digest(lines[family])) for family in self.compared])
+
+    def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
+        if leaders and not own:
+            return "condor_config_val cannot read HTCondor's configuration; run it to see why"
+        ours = dict(own)
+        differing = ", ".join(name for name, digest in leaders if ours.get(name, digest) != digest)
+        return differing and (
+            f"its {differing} differs from that of {leader}; compare `condor_config_val -summary`"
+            " on both, and give all head nodes the same values"
+        )
+
+
+def _digest(lines: list[str]) -> str:
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:8] if lines else ""

@@ -1,0 +1,73 @@
+"""Runs HTCondor's own tools, with the configuration that our daemon reads. All methods block."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from pathlib import Path
+
+from hadelect.config import values
+from hadelect.schedulers.htcondor.machines import host_of
+from hadelect.schedulers.machine import Ran, find_tool, run_tool
+from hadelect.schedulers.recipe import short_name
+from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
+
+TOOL_SECONDS = 10.0
+
+
+class Tools:
+    def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
+        """`argv` and `environ` are those of the daemon. Its program may be a bare name."""
+        self._program = argv[0]
+        self._environ = {k: v for k, v in environ.items() if k not in NOT_FOR_CONTROLLEES}
+        self._reader = ["-subsystem", Path(argv[0]).name.removeprefix("condor_").upper()]
+        for option, value in pairwise(argv):
+            if option.startswith("-loc"):
+                self._reader += ["-local-name", value]
+            elif option in {"-c", "-config"}:
+                self._environ["CONDOR_CONFIG"] = value
+
+    def run(
+        self, *words: str, seconds: float = TOOL_SECONDS, given: str = "", **settings: str
+    ) -> Ran:
+        """The `settings` win over HTCondor's configuration."""
+        beside = self._program if os.sep in self._program else ""
+        argv = (find_tool(words[0], beside) or words[0], *words[1:])
+        more = {f"_CONDOR_{name}": value for name, value in settings.items()}
+        return run_tool(argv, seconds, {**self._environ, **more}, given)
+
+    def settings(self, *names: str) -> dict[str, str]:
+        """Return each value as the daemon reads it, or "". Raises OSError with the tool's words."""
+        ran = self.run("condor_config_val", *self._reader, *names)
+        undefined = re.findall(r"^Not defined: (\w+)$", ran.errors, re.MULTILINE)
+        defined, lines = [name for name in names if name not in undefined], ran.output.splitlines()
+        if len(lines) != len(defined) or (ran.code != 0 and not undefined):
+            raise OSError(f"condor_config_val: {ran.complaint or 'its answer is not understood'}")
+        return dict.fromkeys(names, "") | dict(zip(defined, map(str.strip, lines), strict=True))
+
+    def changed_settings(self) -> list[tuple[str, str]]:
+        """Return the settings that differ from HTCondor's defaults, unexpanded. Raises OSError."""
+        ran = self.run("condor_config_val", *self._reader, "-summary")
+        if ran.code != 0:
+            raise OSError(f"condor_config_val: {ran.complaint}")
+        pattern = r"^([\w.]+) (?:= ?(.*)$|@=(\w+)\n((?s:.*?))^@\3$)"
+        found = re.findall(pattern, ran.output, re.MULTILINE)
+        return [(name.upper(), line or lines) for name, line, _, lines in found]
+
+    def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
+        """Return what `-pool` needs for each host. COLLECTOR_HOST may name a port."""
+        try:
+            entries = list(values.entries(self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]))
+        except OSError:
+            entries = []
+        return {host: collector_entry(host, entries) for host in hosts}
+
+
+def collector_entry(host: str, entries: Sequence[str]) -> str:
+    """Return the entry that names this host. Otherwise make one with the port of the first."""
+    for entry in entries:
+        if short_name(host_of(entry)) == short_name(host):
+            return entry
+    first = entries[0].strip("<>") if entries else ""
+    port = first.partition(host_of(first))[2].removeprefix("]") if first else ""
+    return f"[{host}]{port}" if port and ":" in host else host + port
