@@ -28,6 +28,8 @@ from hadelect import __version__
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
+from hadelect.core import pool_name
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.text import promise_in_words
 from hadelect.runtime import refused_start, stand_in
 from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
@@ -47,6 +49,7 @@ ONE_SIGNAL_SECONDS = 1.0  # The process group and the supervisor may both send u
 
 
 def main(argv: list[str]) -> NoReturn:
+    pool_name.choose(os.environ.get(pool_name.VARIABLE, ""))
     try:
         arguments = parse(argv)
         prepared, fd = get_ready(arguments)
@@ -85,7 +88,7 @@ def supervisor_fd() -> int:
     """The descriptor of the supervisor's socket. Raises UsageError."""
     fd = os.environ.pop("HADELECT_SUPERVISOR_FD", "")
     if not fd.isdecimal():
-        raise UsageError("the daemon has no supervisor; start it with `hadelect had`")
+        raise UsageError(f"the daemon has no supervisor; start it with `{HADELECT} had`")
     return int(fd)
 
 

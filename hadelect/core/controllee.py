@@ -34,6 +34,7 @@ from hadelect.core.leader import say_alive
 from hadelect.core.lease import release
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Controllee, DeathProof, Resign
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import is_idle, lacks_state, unfit_because
 from hadelect.core.resign import begin_resign, continue_resign, on_tree_dead
 from hadelect.core.roles import change_role, to_passive
@@ -448,7 +449,7 @@ def restart_refusal(rules: Rules, state: State) -> str:
         return f"{name} is being restarted already"
     if controllee is ControlleeState.RUNNING or state.restart_at is not None or is_idle(state):
         return ""
-    return f"{name} does not run at the moment: {controllee.value}; see `hadelect explain`"
+    return f"{name} does not run at the moment: {controllee.value}; see `{HADELECT} explain`"
 
 
 def end_for_restart(state: Draft) -> None:
@@ -517,7 +518,7 @@ def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     else:
         state.log(Kind.FAILURES_FORGOTTEN, because=asked.because)
         text = (
-            f"the failures of {rules.me} are forgotten, it counts as fit; `hadelect status` shows"
+            f"the failures of {rules.me} are forgotten, it counts as fit; `{HADELECT} status` shows"
             f" whether {rules.identity.controllee} goes on running"
         )
         state.answer(asked.id, text, ok=True)

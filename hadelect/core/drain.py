@@ -13,6 +13,7 @@ from hadelect.core.events import Drain
 from hadelect.core.frozen import replace
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import AskState, StateReply
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     is_candidate_peer,
     leader_lives,
@@ -74,7 +75,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     return (
-        "it leads, and no other member is reachable, fit and not drained: `hadelect status`"
+        f"it leads, and no other member is reachable, fit and not drained: `{HADELECT} status`"
         f" says why; {FORCE}"
     )
 
@@ -131,7 +132,7 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     names = ", ".join([peer.name for peer in leaving])
     return (
         f"no other member could lead (drained, stopping or in trouble: {names});"
-        f" `hadelect status` shows which; {FORCE}"
+        f" `{HADELECT} status` shows which; {FORCE}"
     )
 
 

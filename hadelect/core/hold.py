@@ -30,6 +30,7 @@ from hadelect.core.pool_config import (
     upgrades_first,
     with_config,
 )
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     is_idle,
     leader_lives,
@@ -134,17 +135,19 @@ def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name])
     if absent and not rules.counts_votes:
         return (
             "in mode none, a lost member would start a scheduler when it returns: start it, or"
-            f" `hadelect member remove {absent[0]}`"
+            f" `{HADELECT} member remove {absent[0]}`"
         )
     if rules.has_majority(absent):
-        return "the lost members are a majority, and could elect a leader: `hadelect member force`"
+        return (
+            f"the lost members are a majority, and could elect a leader: `{HADELECT} member force`"
+        )
     return ""
 
 
 def must_know(rules: Rules, silent: list[Name]) -> str:
     if not silent:
         return ""
-    remedy = "start it, or `hadelect member remove` it"
+    remedy = f"start it, or `{HADELECT} member remove` it"
     if LOCK in silent:
         remedy = "mount it"
     elif rules.uses_lock:
@@ -174,14 +177,14 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
         return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
     # The hold may have ended while this member was cut off: then it must not overrule the pool.
     if leader_lives(state, state.now):
-        return f"others hear that {state.leader} leads: look at `hadelect status`"
+        return f"others hear that {state.leader} leads: look at `{HADELECT} status`"
     return too_few_confirm(rules, state, rules.voters)
 
 
 def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple[Name, ...]) -> str:
     config = state.record.config
     if config is None:
-        return "the pool has had no leader yet: see `hadelect status`"
+        return f"the pool has had no leader yet: see `{HADELECT} status`"
     config = config if state.leaderless else without_beginning(rules, config)
     if config.before or config.hold:
         return f"{held(config.hold)} already" if config.hold else "a change is under way"
@@ -193,7 +196,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         return refusal
     usual = with_config(rules, config)
     if usual.has_majority(there):
-        return "a leader can be elected: type this again when `hadelect status` shows one"
+        return f"a leader can be elected: type this again when `{HADELECT} status` shows one"
     if rules.voters[0] in absent:  # Else both halves of a split network could do it.
         first = rules.voters[0]
         return f"without a leader, only the half with {first} may do this: {force_without(absent)}"

@@ -9,6 +9,7 @@ If `monitor`, the page or `history --moves` must know of it, see runtime/telemet
 from enum import Enum, unique
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
 
 
 @unique
@@ -63,7 +64,7 @@ class Kind(Enum):
     SUCCESSOR_DECLINES = "does not wait for {successor}, which cannot take over: {because}"
     PRIMARY_WAITS = (
         "the primary {primary} has failed {failures} times soon after it took its place back, so it"
-        " waits {wait_ms} s; once it is repaired: `hadelect handover --to {primary}`"
+        " waits {wait_ms} s; once it is repaired: `{hadelect} handover --to {primary}`"
     )
     RESIGNED = "{because}"  # Its field `ended_ms` says how long ago the scheduler ended.
     LEASE_RAN_OUT = "its authority ran out: not enough members acked an Alive in time"
@@ -108,7 +109,7 @@ class Kind(Enum):
     RESTART_ORDERED = "restarts {scheduler}: {because}"
     STOP_ORDERED = "stops {scheduler}: {because}"
     TRIED_AGAIN = "{scheduler} is tried again here: no other member could lead"
-    LEFT_STOPPED = "{scheduler} is not started again while paused; `hadelect restart` starts it"
+    LEFT_STOPPED = "{scheduler} is not started again while paused; `{hadelect} restart` starts it"
     STOP_FAILED = "stop_failed: {because}; nobody starts before it is dead"
     LEFTOVER_RUNS = "stop_failed: {because}"
     FOREIGN_RUNS = "{found}"
@@ -146,7 +147,8 @@ class LogEvent:
 
     def __str__(self) -> str:
         """The sentence. It gives a field that ends in `_ms` in seconds."""
-        return self.kind.value.format_map({name: _shown(name, one) for name, one in self.fields})
+        fields = {name: _shown(name, one) for name, one in self.fields}
+        return self.kind.value.format(hadelect=HADELECT, **fields)
 
     def as_dict(self) -> dict[str, int | str]:
         """For the history and the JSON log."""

@@ -26,6 +26,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.lease import agreed_lease, majority_until
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     leader_lives,
     may_still_run_ms,
@@ -255,7 +256,7 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
     if leading is None or change is None:
         return
     if change.command:
-        text = f"not changed: {sender} has a newer list; look at it with `hadelect member list`"
+        text = f"not changed: {sender} has a newer list; look at it with `{HADELECT} member list`"
         state.answer(change.command, text, ok=False)
         state.leading = replace(leading, change=None)
     else:
@@ -440,7 +441,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
         return under_way
     assert config is not None
     if asked.seen != config.id:
-        return "the members have changed meanwhile: look again with `hadelect member list`"
+        return f"the members have changed meanwhile: look again with `{HADELECT} member list`"
     if state.fitness.store:
         return state.fitness.store
     if rules.me not in asked.members:
@@ -485,7 +486,7 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
     if not rules.counts_votes or 2 * len(agree.intersection(voters)) > len(voters):
         return ""
     command = "remove" if state.leading else "force"
-    return f"too few members answer: start them; if they are gone: `hadelect member {command}`"
+    return f"too few members answer: start them; if they are gone: `{HADELECT} member {command}`"
 
 
 def change_under_way(rules: Rules, state: State) -> str:
@@ -537,11 +538,11 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
     """It also helps a member that waits for them to confirm its mode, and one that was removed."""
     now = state.now
     if state.role is Role.LEADER or leader_lives(state, now):
-        return f"{state.leader} leads: use `hadelect member remove`"
+        return f"{state.leader} leads: use `{HADELECT} member remove`"
     takes_part = rules.is_voter and mode_is_confirmed(rules, state)
     if takes_part and (not rules.counts_votes or rules.uses_lock):
         mode = rules.identity.arbitration.value
-        return f"mode {mode} needs no majority: use `hadelect member remove`"
+        return f"mode {mode} needs no majority: use `{HADELECT} member remove`"
     if unknown := [name for name in asked.lost if name not in rules.peers]:
         return f"{' '.join(unknown)}: no other member of this pool has this name"
     rest = [name for name in rules.voters if name not in asked.lost]
@@ -555,7 +556,7 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
     if rules.uses_lock and LOCK not in there:
         return "the file system with HAD_LOCK_FILE must answer first"
     if takes_part and rules.has_majority(rest):
-        return "a majority is there: it elects a leader; then use `hadelect member remove`"
+        return f"a majority is there: it elects a leader; then use `{HADELECT} member remove`"
     if left := may_still_run_ms(state, asked.lost):
         return f"one of them may still lead: ask again in {left / 1000:.0f} s"
     return ""
@@ -722,7 +723,7 @@ def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     assert leading.change is not None
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
     if awaited(own, leading, offer):
-        why += "; has `hadelect had` been started there?"
+        why += f"; has `{HADELECT} had` been started there?"
     state.warn(Kind.CHANGE_FAILED, failure=why)
     back = replace(leading.change, settings=config.now, failure=why)
     state.leading = replace(leading, change=back)

@@ -10,6 +10,7 @@ from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, PeerState
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.state import LONG_AGO, PeerView, Promise, State
 from hadelect.core.text import (
     Reason,
@@ -195,7 +196,7 @@ def refuses_as_double(rules: Rules, state: State) -> str:
     if state.may_be_clone:
         return (
             "another HAD under this name may run the scheduler: stop the one that is a copy; if"
-            " this is the right one, `systemctl restart hadelect-had`"
+            f" this is the right one, `systemctl restart {HAD_UNIT}`"
         )
     for peer in state.peers if rules.holds else ():
         is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
@@ -453,7 +454,7 @@ def cooling_because(rules: Rules, state: State) -> str:
     """Return why this member is in a cooldown that makes it unfit, or ""."""
     fitness = state.fitness
     if fitness.controllee:
-        return f"{fitness.controllee}; once that is repaired: `hadelect retry {rules.me}`"
+        return f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
     return fitness.state
 
 
@@ -502,7 +503,7 @@ def lock_trouble(rules: Rules, state: State) -> str:
     if state.lock_is_copy:
         return (
             "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared one; only if"
-            " that is gone for good, `systemctl restart hadelect-had`"
+            f" that is gone for good, `systemctl restart {HAD_UNIT}`"
         )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
     if lock.standing and hears_leader and lock.standing.term < state.term:
@@ -777,7 +778,7 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
     if state.leading and state.fitness.unready and state.fitness.has_made_way:
         faults += [
             f"the scheduler stays on {rules.me}, because {peer.name} had trouble as leader, too;"
-            f" once that is repaired: `hadelect retry {peer.name}`"
+            f" once that is repaired: `{HADELECT} retry {peer.name}`"
             for peer in state.peers
             if peer.standing and peer.standing.has_made_way
         ]

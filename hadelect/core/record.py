@@ -9,7 +9,7 @@ from enum import Enum
 from functools import cache
 from typing import Any, assert_never
 
-from hadelect.core import member
+from hadelect.core import member, pool_name
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
@@ -206,6 +206,7 @@ class Beginning:
     same_boot: bool
     now: Millis
     digest: str
+    pool_name: str = ""  # The texts of the effects contain it.
 
 
 @frozen_struct
@@ -215,6 +216,7 @@ class Snapshot:
     rules: Rules
     state: State
     continues: bool  # Nothing is missing between the previous file and this one.
+    pool_name: str = ""  # This is the same as in Beginning.
 
 
 @frozen_struct
@@ -319,7 +321,7 @@ class Played:
 
 
 class Replay:
-    """Feeds one member's lines to the core, in order."""
+    """Feeds one member's lines to the core, in order. This process takes the name of its pool."""
 
     def __init__(
         self, core_step: Callable[..., Decision] = member.step, software: str | None = None
@@ -389,6 +391,7 @@ class Replay:
         return self._rules, self._state
 
     def _begin(self, line: Beginning) -> Played:
+        pool_name.choose(line.pool_name)
         decision = member.boot(line.rules, line.found, line.same_boot, line.now)
         self._rules, self._state = line.rules, decision.state
         differs = digest(decision.effects) != line.digest
@@ -397,6 +400,7 @@ class Replay:
 
     def _snapshot(self, line: Snapshot) -> Played:
         """Also check that the previous file leads to this state, if it should."""
+        pool_name.choose(line.pool_name)
         before = self._state
         self._rules, self._state = line.rules, line.state
         if before is None or before == line.state or not line.continues:

@@ -18,6 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.lease import proves, release
 from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     active_promise,
     barred_because,
@@ -105,7 +106,7 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
     state.send(rules.peers, word)
     if leaving.command and leaving.called_off:
-        text = f"the scheduler was stopped, but {leaving.called_off}; see `hadelect status`"
+        text = f"the scheduler was stopped, but {leaving.called_off}; see `{HADELECT} status`"
         state.do(Answer(leaving.command, ok=False, text=text, unknown=True))
     elif leaving.command:
         to = leaving.successor or "whoever is fit"
@@ -135,7 +136,7 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
     if refusal := refusal or harm(rules, state, asked.to):
         state.answer(asked.id, refusal, ok=False)
         return
-    trouble = f"as leader: {asked.because}; once that is repaired: `hadelect retry {rules.me}`"
+    trouble = f"as leader: {asked.because}; once that is repaired: `{HADELECT} retry {rules.me}`"
     state.fitness = replace(state.fitness, trouble=trouble, has_made_way=True)
     cooldown.begin(rules, state)
     begin_resign(rules, state, ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id))
@@ -258,7 +259,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
     if asked.to and not is_candidate_peer(rules, state.peer(asked.to), state.now):
         return unfit_peer(rules, state, asked.to)
     if not asked.to and not asked.force and best_successor(rules, state, state.now) is None:
-        return "no other member is reachable, fit and not drained; `hadelect status` says why"
+        return f"no other member is reachable, fit and not drained; `{HADELECT} status` says why"
     return harm_of(rules, state, asked)
 
 
@@ -297,7 +298,7 @@ def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_
 
 
 def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
-    return f"{to} cannot take over: {because}; `hadelect {override}` moves anyway"
+    return f"{to} cannot take over: {because}; `{HADELECT} {override}` moves anyway"
 
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:

@@ -82,6 +82,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import LOCK, Arbitration, Cause, Hold, Identity, Rules, VoteDenial
 
 Fact = str | int | float | bool
@@ -435,7 +436,7 @@ def held(hold: Hold) -> str:
 
 def end_of(hold: Hold) -> str:
     """The command that ends it."""
-    return "hadelect resume" if hold.is_pause else "hadelect enable"
+    return f"{HADELECT} resume" if hold.is_pause else f"{HADELECT} enable"
 
 
 LONGEST_REASON = 500  # Characters, in the history, …
@@ -457,27 +458,27 @@ def without_operator(reason: str, operator: str) -> str:
 
 def not_known(why: str) -> str:
     """The answer to a command that has begun, but whose end was not seen."""
-    return f"not known: {why}; see `hadelect status`"
+    return f"not known: {why}; see `{HADELECT} status`"
 
 
 def may_belong_elsewhere(peer: str, why: str) -> str:
     """Why a member that has never been part of a pool does not lead beside this peer."""
     return (
-        f"{peer} may run the scheduler: {why}. To join that pool, run `hadelect init --force --from"
-        " FILE` here with the file that was made there for this machine, and restart hadelect-had."
-        f" If {peer} is the wrong one, run `systemctl disable --now hadelect-had` there"
+        f"{peer} may run the scheduler: {why}. To join that pool, run `{HADELECT} init --force"
+        " --from FILE` here with the file that was made there for this machine, and restart"
+        f" {HAD_UNIT}. If {peer} is the wrong one, run `systemctl disable --now {HAD_UNIT}` there"
     )
 
 
 def force_without(lost: Iterable[str]) -> str:
     """The command, as it is typed."""
-    return f"`hadelect member force {' '.join([f'--lost {name}' for name in lost])} --reason …`"
+    return f"`{HADELECT} member force {' '.join([f'--lost {name}' for name in lost])} --reason …`"
 
 
 def stranger(name: str) -> str:
     return (
         f"{name} is no member of this pool; to make it one, type on a member:"
-        f" `hadelect member add {name}`"
+        f" `{HADELECT} member add {name}`"
     )
 
 
@@ -515,7 +516,7 @@ REASONS: dict[Topic, str] = {
     " {role}, term {term}",
     Topic.NEVER_HEARD: "{member} did not answer, and {told_by} has not heard it since it started",
     Topic.UNFIT: "{because}",
-    Topic.DRAINED: "drained until `hadelect undrain`: {because}",
+    Topic.DRAINED: "drained until `{hadelect} undrain`: {because}",
     Topic.ENDING: "shutting down",
     Topic.OWN_TREE: "its own scheduler is not verified dead yet",
     Topic.MUTE: "its vote does not count yet: after a first start, a reboot or a lost disk, a"
@@ -565,7 +566,7 @@ REASONS: dict[Topic, str] = {
     Topic.CONTROLLEE_ENDS: "ends of {name} within {window_seconds:g} s: {count}; at {limit} this"
     " member hands over; if no other member could lead, it stays fit and tries again",
     Topic.LEFT_ALONE: "{name} has ended, and is not started again while the pool is paused:"
-    " `hadelect restart` starts it",
+    " `{hadelect} restart` starts it",
     Topic.RESTARTS_AT: "{name} is started again here",
     Topic.STOP_FAILED: "stop_failed: {name} cannot be killed; nobody starts before it is dead",
     Topic.LEAVING: "is leaving in favour of {successor}: {because}",
@@ -588,14 +589,14 @@ REASONS: dict[Topic, str] = {
     Topic.PRIMARY_ELSEWHERE: "{primary} is the primary: it leads whenever it is alive and fit",
     Topic.NO_FAILBACK: "more senior than {leader}, but without HAD_USE_PRIMARY nothing moves back",
     Topic.WOULD_LEAD: "it would lead after {leader} fell silent, died or resigned; now:"
-    " `hadelect handover --to {member}`",
+    " `{hadelect} handover --to {member}`",
     Topic.WOULD_LEAD_THEN: "it may lead once this is over: {because}",
 }
 
 
 def because(one: Reason) -> str:
     """A reason in words, without the remaining time."""
-    return REASONS[one.topic].format(**dict(one.facts))
+    return REASONS[one.topic].format(hadelect=HADELECT, **dict(one.facts))
 
 
 def explained(one: Reason) -> str:

@@ -17,6 +17,7 @@ from enum import Enum
 from itertools import islice
 
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.vocabulary import Cause
 from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
@@ -342,7 +343,7 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             what = What.REPLICATION
         elif event.kind is Mark.JOBS_LOST:  # Each loss is announced.
             what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
-            text += "; `hadelect lost` names them"
+            text += f"; `{HADELECT} lost` names them"
         elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
             what, text = What.UNFIT, f"{event.member} gave up its place as leader: {event.text}"
         else:

@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.monitor.failures import Failure, What
 from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write
@@ -84,7 +85,7 @@ def locked(path: Path) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Busy(f"another `hadelect monitor` is at work on {path}") from None
+            raise Busy(f"another `{HADELECT} monitor` is at work on {path}") from None
         yield
     finally:
         os.close(lock)

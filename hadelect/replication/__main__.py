@@ -22,6 +22,7 @@ from typing import Any, NoReturn
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load_replication, load_scheduler
 from hadelect.config.model import Config
+from hadelect.core import pool_name
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.replication.daemon import turns
@@ -47,6 +48,7 @@ NOT_NEEDED = "the stand-in for the last copy does not start: a replication daemo
 
 
 def main(argv: list[str]) -> NoReturn:
+    pool_name.choose(os.environ.get(pool_name.VARIABLE, ""))
     had_pid = os.environ.pop(HAD_PID, "")
     if had_pid and not turns.tie_to(had_pid):
         end(0)

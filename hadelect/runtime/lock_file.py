@@ -46,6 +46,7 @@ from hadelect.core.lock import (
     queued,
 )
 from hadelect.core.messages import Message
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.versions import StateMark
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, Term
 from hadelect.runtime.clock import boottime_ms
@@ -265,7 +266,7 @@ class LockFiles:
         first = f"remove {self.directory}, then " if remove else ""
         return (
             f"Only if {case}{share}, and no other member runs a scheduler:"
-            f" {first}`hadelect lock create{exported}`"
+            f" {first}`{HADELECT} lock create{exported}`"
         )
 
     def _checked(self, found: str) -> str:

@@ -12,6 +12,7 @@ from hadelect.config.errors import Refused
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,
@@ -28,11 +29,6 @@ from hadelect.runtime.store import LAST_SECONDS, Preview, Store, StoreError
 from hadelect.schedulers.table import with_built_in_probe
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.spec import ConfigurationError
-
-TO_TAKE_THE_LIST = (  # How to use the file's list instead of the one in force.
-    "if all other members run with that list already, stop this one, type `hadelect had"
-    " --reset-membership` and start it; else stop all members, type it on each, then start them"
-)
 
 
 @frozen_struct
@@ -86,14 +82,14 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
         raise StoreError(
             f"HAD_LIST: {config.state_dir} remembers {config.me.name} as the only member, the file"
             " lists more: it may be a backup from before the pool grew, and this member would lead"
-            f" beside the others; to take the list of the file: {TO_TAKE_THE_LIST}; to lead alone:"
-            f" HAD_LIST = {config.me.name}"
+            f" beside the others; to take the list of the file: {_how_to_take_the_list()};"
+            f" to lead alone: HAD_LIST = {config.me.name}"
         )
     if config.me.name not in names and not is_agreed:
         raise StoreError(
             f"HAD_LIST: {config.me.name} is not in the voters' list in force ({' '.join(names)}),"
             f" which {config.state_dir} remembers; write it as it is there, or to take the list of"
-            f" the file: {TO_TAKE_THE_LIST}"
+            f" the file: {_how_to_take_the_list()}"
         )
     known = {address.name: address for address in config.voters}
     others = (name for name in names if name != config.me.name)
@@ -118,7 +114,7 @@ def _address(name: str) -> Address:
     except Refused as refused:
         raise StoreError(
             f"the voters' list in force holds {name}: {refused}; to take the list of the file:"
-            f" {TO_TAKE_THE_LIST}"
+            f" {_how_to_take_the_list()}"
         ) from None
 
 
@@ -135,7 +131,7 @@ def unlike(wanted: Voters, voters: Voters) -> str:
     return (
         "the voters' list in force is"
         f" {' '.join((*voters.members, *voters.witnesses))}, the configuration proposes"
-        f" {' '.join((*wanted.members, *wanted.witnesses))}; to take it: {TO_TAKE_THE_LIST}"
+        f" {' '.join((*wanted.members, *wanted.witnesses))}; to take it: {_how_to_take_the_list()}"
     )
 
 
@@ -210,3 +206,11 @@ def check_digest(config: Config) -> str:
     argv = [spec.argv for key, spec in config.errands if key == CommandKind.CHECK.value]
     text = repr(argv).encode("utf-8", "backslashreplace")
     return hashlib.sha256(_SALT + text).hexdigest()[:12]
+
+
+def _how_to_take_the_list() -> str:
+    """Return how to use the file's list instead of the one in force."""
+    return (
+        f"if all other members run with that list already, stop this one, type `{HADELECT} had"
+        " --reset-membership` and start it; else stop all members, type it on each, then start them"
+    )

@@ -16,6 +16,7 @@ from hadelect.config.errors import CHANGED, ConfigError, from_to, printable
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import VARIABLES, Change
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.runtime.net.tls import KeyPair, TlsError, read_and_try
 from hadelect.runtime.supervisor_client import next_program
 from hadelect.runtime.telemetry import log
@@ -63,13 +64,13 @@ def remedy(change: Change) -> str:
         case Change.LIVE:
             return ""
         case Change.NEXT_START:
-            return " of the scheduler: `hadelect restart`, or its next start on this machine"
+            return f" of the scheduler: `{HADELECT} restart`, or its next start on this machine"
         case Change.RESTART:
             return " of this member's HAD; until then the old value holds"
         case Change.MEMBERSHIP:
             return (
                 ": the pool goes by the list that it agreed on; to let it take this one:"
-                " `hadelect member apply`"
+                f" `{HADELECT} member apply`"
             )
         case Change.NEVER:
             return (

@@ -35,6 +35,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.state import State
@@ -329,7 +330,7 @@ class ReplicationClient(Observer):
     def _no_answer_text(self) -> str:
         return (
             f"the replication daemon does not answer on {self._deps.socket}:"
-            " start `hadelect replication`, or look at its log"
+            f" start `{HADELECT} replication`, or look at its log"
         )
 
 

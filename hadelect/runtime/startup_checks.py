@@ -16,6 +16,7 @@ from typing import TypeVar
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime.admin.proofs import Proofs
 from hadelect.runtime.config_checks import (
@@ -174,9 +175,9 @@ def parse(argv: list[str]) -> Arguments:
             argv, "p:", ["port=", "config=", "set=", "member=", "reset-membership"]
         )
     except getopt.GetoptError as error:
-        raise UsageError(f"{error}; see `hadelect had --help`") from None
+        raise UsageError(f"{error}; see `{HADELECT} had --help`") from None
     if rest:
-        raise UsageError(f"{rest[0]} is not an option; see `hadelect had --help`")
+        raise UsageError(f"{rest[0]} is not an option; see `{HADELECT} had --help`")
     given = dict(options)
     port = given.get("-p") or given.get("--port")
     if port is not None and not (port.isdecimal() and 0 < int(port) < 65536):

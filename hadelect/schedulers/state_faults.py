@@ -9,6 +9,7 @@ from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import is_same
+from hadelect.core.pool_name import HADELECT
 from hadelect.schedulers.table import program_of
 
 # Many programs keep files in these directories, and each machine needs its own.
@@ -31,7 +32,7 @@ def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterat
     if option := program_of(scheduler).discarding_option():
         yield (
             f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
-            " start; take that option out, and run `hadelect reload`"
+            f" start; take that option out, and run `{HADELECT} reload`"
         )
     yield from other_place(scheduler, roots)
 

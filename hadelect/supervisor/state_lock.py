@@ -100,7 +100,7 @@ class LockWaiter:
         else:
             self._on_failed(
                 f"state.lock is held for {LIMIT_MS / 1000:g} s and more by whoever installs a"
-                " version of the state: look at the log of `hadelect replication`, and restart it"
+                " version of the state: look at the log of the replication daemon, and restart it"
                 " if it hangs"
             )
 
@@ -177,7 +177,7 @@ def precheck(path: str) -> str:
         if isinstance(expected, dict) and expected.get("format", FORMAT) != FORMAT:
             return (
                 f"{path} was written by a newer hadelect: install the release that wrote it, or"
-                " restart `hadelect replication`, which writes it anew"
+                " restart the replication daemon, which writes it anew"
             )
         roots, content = list(map(str, expected["roots"])), bool(expected["content"])
         cut = expected.get("boot") not in (None, boot_id())
@@ -185,7 +185,7 @@ def precheck(path: str) -> str:
     except FileNotFoundError:
         return ""
     except (OSError, ValueError, TypeError, LookupError) as error:
-        return f"{path} cannot be read ({error}): restart `hadelect replication`, it writes it anew"
+        return f"{path} cannot be read ({error}): restart the replication daemon, it writes it anew"
     for root in roots:
         if is_missing(root):
             return f"the state is gone: {root} is not there, and it was a moment ago"

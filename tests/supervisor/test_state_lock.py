@@ -135,7 +135,7 @@ def test_a_start_does_not_wait_for_ever(had: Had) -> None:
     with installing(had):
         had.order("start", term=1, for_ms=30_000)
         stopped = had.expect("ControlleeChanged", state="stopped", term=1)
-        assert "`hadelect replication`" in stopped["because"]
+        assert "the replication daemon" in stopped["because"]
         assert not had.living()
     had.order("start", term=1, for_ms=30_000)
     had.expect_up(1)
@@ -182,7 +182,7 @@ def test_what_is_expected_cannot_be_read(had: Had) -> None:
     Path(state_lock.precheck_path(str(lock_of(had)))).write_bytes(b"{")
     had.order("start", term=1, for_ms=30_000)
     stopped = had.expect("ControlleeChanged", state="stopped", term=1)
-    assert "restart `hadelect replication`" in stopped["because"]
+    assert "restart the replication daemon" in stopped["because"]
 
 
 @pytest.mark.full

@@ -1,6 +1,7 @@
 """Operators give consent to a loss, or make other content the newest version."""
 
 from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, verdict
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
@@ -12,12 +13,6 @@ STOP = (
     "the standbys get their copies from the leader without this command. To replace the pool's"
     " state by the files here, stop the HADs of all members (leave the replication daemons), then"
     " repeat this command"
-)
-# The leader's HAD stops the scheduler for a restore. This daemon was asked without it.
-ASK_HAD = (
-    "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"
-    " upgrade it, or run `hadelect handover --to MEMBER` with an upgraded member. Both start the"
-    " scheduler on the present files; to avoid that, stop the HADs of all members instead"
 )
 
 
@@ -60,7 +55,17 @@ def on_ask_restore(state: Draft, asked: AskRestore) -> None:
 
 
 def remedy_for(asked: AskRestore) -> str:
-    return STOP if asked.source is None else ASK_HAD
+    return STOP if asked.source is None else _ask_had()
+
+
+def _ask_had() -> str:
+    """The leader's HAD stops the scheduler for a restore. This daemon was asked without it."""
+    return (
+        "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"
+        f" upgrade it, or run `{HADELECT} handover --to MEMBER` with an upgraded member. Both"
+        " start the scheduler on the present files; to avoid that, stop the HADs of all members"
+        " instead"
+    )
 
 
 def restore_refusal(state: State, remedy: str) -> str:
@@ -92,7 +97,7 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     what = "the files here are adopted" if asked.source is None else f"{asked.source} is restored"
     words = f"{what}, as {version}: {asked.because}"
     if event.saved and event.saved[0].name != str(asked.source):  # Else it has replaced itself.
-        undo = f"`hadelect state restore {event.saved[0].name} --reason WHY`"
+        undo = f"`{HADELECT} state restore {event.saved[0].name} --reason WHY`"
         words += f"; what it replaced is saved, and {undo} undoes this"
     state.warn(Matter.OPERATOR, words, version)
     state.do(Answer(asked.id, ok=True, text=words))

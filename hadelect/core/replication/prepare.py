@@ -12,6 +12,7 @@ If our copy is ready and nothing newer is known, the permit is given at once. Ot
 """
 
 from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, lines, provenance, terms, work
 from hadelect.core.replication.effects import ErrandDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
@@ -23,7 +24,6 @@ from hadelect.core.replication.state import (
     State,
 )
 from hadelect.core.replication.verdict import (
-    ACCEPT,
     has_not_answered,
     how_to_go_on,
     may_start_without_copy,
@@ -210,7 +210,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
         back = f"wait for {last}, and start its HAD if that is stopped. If {last} cannot lead, "
     limit, alone = rules.max_lag_ms / 1000, rules.young_ms / 1000
     return (
-        f"{back}give it up: {ACCEPT} --accept-loss --reason WHY` here"
+        f"{back}give it up: `{HADELECT} state accept --accept-loss --reason WHY` here"
         f" (up to REPLICATION_MAX_LAG, {limit:g} s, is given up unasked"
         f" once nobody has led for {alone:g} s)"
     )

@@ -3,6 +3,7 @@
 from typing import assert_never
 
 from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, lines, orders, provenance, reports, terms
 from hadelect.core.replication.effects import (
     Fetch,
@@ -27,7 +28,6 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
-from hadelect.core.replication.verdict import ACCEPT
 from hadelect.core.replication.work import MOST_SAVES, backoff
 from hadelect.core.versions import BreakCause, Lineage, continues, newer
 from hadelect.core.vocabulary import Millis
@@ -150,7 +150,7 @@ def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
     for copy in saved:
         words = f"a copy is saved as {copy.name}: {copy.because}"
         if copy.alarms:
-            state.warn(Matter.CONFLICT, f"{words}; `hadelect status` says what to do")
+            state.warn(Matter.CONFLICT, f"{words}; `{HADELECT} status` says what to do")
         else:
             state.tell(Matter.CONFLICT, words)
     if state.consent.unsaved:
@@ -205,7 +205,10 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     because = event.because
     state.job = replace(state.job, lacks_room=event.failure is Failure.NO_ROOM_TO_SAVE)
     if state.job.lacks_room:
-        because += f"; make room, or give that copy up: {ACCEPT} --accept-unsaved --reason WHY`"
+        because += (
+            f"; make room, or give that copy up: `{HADELECT} state accept --accept-unsaved"
+            " --reason WHY`"
+        )
     if isinstance(work, Restore):
         orders.on_restore_failed(state, because)
         return

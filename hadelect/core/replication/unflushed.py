@@ -5,11 +5,11 @@ The old leader saves those writes with an alarm when its replication daemon meet
 warns until it is back with its disk, or until an operator gives the writes up (orders.py).
 """
 
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lines
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.state import Draft, ReplicationRules, State
-from hadelect.core.replication.verdict import ACCEPT
 from hadelect.core.versions import contains
 from hadelect.core.vocabulary import NO_TERM, Name
 
@@ -40,6 +40,7 @@ def warning(rules: ReplicationRules, state: State) -> str:
     old = lines.leader_of(rules, state.unflushed)
     return (
         f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
-        f" Start both daemons on {old}: they save those writes from its disk. If that disk is lost,"
-        f" give the writes up: type {ACCEPT} --accept-loss --reason WHY` on {rules.me}"
+        f" Start both daemons on {old}: they save those writes from its disk. If that disk is"
+        f" lost, give the writes up: type `{HADELECT} state accept --accept-loss --reason WHY` on"
+        f" {rules.me}"
     )

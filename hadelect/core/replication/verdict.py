@@ -4,12 +4,10 @@ HAD hears the verdict in every report. A problem makes its member unfit to stand
 that is ready gets the permit to start without any further work (prepare.py).
 """
 
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
 from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
 from hadelect.core.versions import UNREPLICATED, StateMark, newer
-
-ACCEPT = "`hadelect state accept"
-ADOPT = "`hadelect state adopt --reason WHY`"
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
@@ -137,7 +135,10 @@ def way_out(state: State) -> str:
     """Return the remedy for a copy that is too old, or "" if a leader could update the copy."""
     if state.leadership.exists:
         return ""
-    return f"; start the member that has it, or give it up: {ACCEPT} --accept-loss --reason WHY`"
+    return (
+        f"; start the member that has it, or give it up: `{HADELECT} state accept --accept-loss"
+        " --reason WHY`"
+    )
 
 
 def how_to_go_on(state: State) -> str:
@@ -147,9 +148,12 @@ def how_to_go_on(state: State) -> str:
     """
     if state.live.missing and state.role is Role.WRITING:
         whole = state.job.whole or state.version
-        return f"; `hadelect state restore {whole} --reason WHY` brings it back"
+        return f"; `{HADELECT} state restore {whole} --reason WHY` brings it back"
     if state.live.missing:
-        return f"; bring it back, or {ACCEPT} --accept-empty-state --reason WHY`"
+        return f"; bring it back, or `{HADELECT} state accept --accept-empty-state --reason WHY`"
     if state.torn and must_repair(state):
-        return f"; start a member that has {state.version}, or take the files here: {ADOPT}"
+        return (
+            f"; start a member that has {state.version}, or take the files here: `{HADELECT} state"
+            " adopt --reason WHY`"
+        )
     return ""

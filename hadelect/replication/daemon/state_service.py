@@ -11,6 +11,7 @@ import grpc
 
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.events import Accept, Advert, AskRestore
 from hadelect.core.versions import BreakCause, Replica, Version
 from hadelect.core.vocabulary import Name
@@ -126,7 +127,7 @@ class StateView:
         """A version is the same on all members. For other files, the command names their owner."""
         me, alone = self._sources.me, not self._sources.peers()
         restore = restore_command(copy.name, "" if copy.digest or alone else me)
-        forget = f"`hadelect state forget {copy.name}` on {me} deletes it and ends this warning"
+        forget = f"`{HADELECT} state forget {copy.name}` on {me} deletes it and ends this warning"
         what = f"saved copy {copy.name} may hold what the state has lost ({copy.because})"
         if newer_state := self.newer_state_out_of_reach():
             return f"{what}. Restore nothing until a scheduler runs again, because {newer_state}"
@@ -198,7 +199,7 @@ class StateView:
         return reply
 
     def _warnings(self) -> list[str]:
-        absent = "the HAD of this member is not connected: is `hadelect had` running?"
+        absent = f"the HAD of this member is not connected: is `{HADELECT} had` running?"
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
@@ -206,7 +207,7 @@ def directory_warning(roots: Sequence[Path]) -> str:
     above = ", ".join(dict.fromkeys(str(root.parent) for root in roots))
     return (
         f"{above} is another directory than before: mount the disk of the state, or run"
-        " `hadelect state accept --accept-directory --reason WHY` on this member"
+        f" `{HADELECT} state accept --accept-directory --reason WHY` on this member"
     )
 
 
@@ -361,8 +362,8 @@ class StateService(StateServicer):
             text += f"; warning: {loss}"
         if answer.ok and any(copy.alarms for copy in self._view.asides):
             text += (
-                "; when the state is right, type the `hadelect state forget` that"
-                " `hadelect status` names for each member"
+                f"; when the state is right, type the `{HADELECT} state forget` that"
+                f" `{HADELECT} status` names for each member"
             )
         return pb.OrderReply(ok=answer.ok, text=text)
 

@@ -19,6 +19,7 @@ from pathlib import Path
 from hadelect.config.bind_mounts import bind_mounts, other_namespaces
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.events import Event, Warned
 from hadelect.replication.daemon.local_had import LocalHad
@@ -291,6 +292,6 @@ def _detached_text(scheduler: str, file: Detached) -> str:
     is_set_up = file.way in {Way.MOUNT, Way.PATH}
     first = "Give it a mount of the directory above STATE_FILE, and run" if is_set_up else "Run"
     return (
-        f"{cause}, so what it writes there is not replicated. {first} `hadelect restart`. That"
-        " saves those writes, and `hadelect status` then names the copy to restore"
+        f"{cause}, so what it writes there is not replicated. {first} `{HADELECT} restart`. That"
+        f" saves those writes, and `{HADELECT} status` then names the copy to restore"
     )

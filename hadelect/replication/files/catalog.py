@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.versions import Break, Lineage, Origin, TermEnd, Version, break_cause
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
@@ -174,7 +175,7 @@ class Catalog:
         store = self.path.parent
         remedy = (
             f"remove {store} on one member after the other, each once the one before has its copy "
-            "again (`hadelect status`)"
+            f"again (`{HADELECT} status`)"
         )
         if len(old_roots) != len(roots):
             remedy = (

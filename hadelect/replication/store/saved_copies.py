@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import Series, count_kept
 from hadelect.core.versions import BreakCause, break_cause
@@ -235,7 +236,7 @@ class SavedCopies:
             if copy.is_named(name):
                 return copy
         shown = disk.printable(name[:200])
-        raise StoreError(f"there is no saved copy {shown} here: see `hadelect state list`")
+        raise StoreError(f"there is no saved copy {shown} here: see `{HADELECT} state list`")
 
     @contextlib.contextmanager
     def trees_of(self, path: Path) -> Iterator[list[Tree]]:

@@ -17,6 +17,7 @@ from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPoo
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts
 from hadelect.core.pool_config import force_refusal
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import reached, unfit_because
 from hadelect.core.replica_gate import lacks_daemon, successor
 from hadelect.core.resign import EVEN_IF_NOT_READY, cannot_take_over, handover_warning
@@ -317,7 +318,7 @@ class Commands:
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
             return f"{self.me} is no member of this pool: type this on a member"
-        return "there is no leader that could do it; see `hadelect status`"
+        return f"there is no leader that could do it; see `{HADELECT} status`"
 
     async def _forward_to(
         self, member: str, request: OperateRequest, wait: float | None = None
@@ -363,7 +364,7 @@ class Commands:
         if not transport.caller(context):
             return "members come by TCP"
         if request.protocol != PROTOCOL or request.pool != self._rules.identity.pool:
-            return "another pool or protocol: compare `hadelect status` of both"
+            return f"another pool or protocol: compare `{HADELECT} status` of both"
         if request.sender not in self._rules.others:
             return stranger(request.sender[:255])
         if self._deps.tls is None:
@@ -411,7 +412,7 @@ class Commands:
         failed = (
             f"the scheduler was stopped, but {request.to or 'the successor'} has not taken over"
         )
-        return self._reply(False, f"{failed}: {text}; `hadelect status` says why", late=True)
+        return self._reply(False, f"{failed}: {text}; `{HADELECT} status` says why", late=True)
 
     async def _daemons(self, to: Name | None, wait: float) -> None:
         """Before a planned move, wait for a replication daemon that has just been restarted.
@@ -610,7 +611,7 @@ class Commands:
         lease.outcome = "kept"
         lease.remedy = (
             "the pool goes by the lease that it agreed on; to let it take this one, and the lists"
-            " of this file: `hadelect member apply`"
+            f" of this file: `{HADELECT} member apply`"
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
@@ -625,7 +626,7 @@ class Commands:
                 await self._driver.until(is_agreed)
         except TimeoutError:
             lease.outcome = "proposed"
-            lease.remedy = "the pool has not agreed yet; see `hadelect member list`"
+            lease.remedy = f"the pool has not agreed yet; see `{HADELECT} member list`"
             return
         await self._wait_until_all_know(REPORT_SECONDS)
         state = self._driver.state

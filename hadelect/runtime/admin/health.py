@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
 
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.text import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, TaggedWarning
@@ -108,7 +109,7 @@ def other_warnings(view: StatusReply) -> list[str]:
 
 def _unreachable(view: StatusReply, name: str) -> str:
     why = next((f" ({one.because})" for one in view.tagged if one.member == name), "")
-    return f"{name} is unreachable{why}; see `systemctl status hadelect-had` there"
+    return f"{name} is unreachable{why}; see `systemctl status {HAD_UNIT}` there"
 
 
 def still_unfit(view: StatusReply, member: str) -> list[str]:
@@ -129,7 +130,7 @@ def _ways_out(view: StatusReply) -> list[str]:
         return [f"{start}; if they are gone for good: {force_without(silent)}"]
     if _waits_for_lock(view) and not silent and not any(map(_could_lead, living)):
         on = view.paused.holder or living[0].member
-        return [f"if the file server stays away: `hadelect disable --on {on} --reason …`"]
+        return [f"if the file server stays away: `{HADELECT} disable --on {on} --reason …`"]
     return []
 
 
@@ -183,11 +184,11 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
     if leader.controllee.state != "stopped":
         return ""
     if view.paused.untouched and not leader.unready_because:  # That reason has its own advice.
-        return " (`hadelect restart` starts it)"
+        return f" (`{HADELECT} restart` starts it)"
     if leader.controllee.restarts and list(filter(_could_lead, view.members)) == [leader]:
         return (
             "; it is tried again, as no other member could lead; once it is repaired,"
-            f" `hadelect retry {leader.member}` starts it at once"
+            f" `{HADELECT} retry {leader.member}` starts it at once"
         )
     return ""
 
@@ -218,7 +219,7 @@ def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
     if row.drained and not row.witness:
         why = f": {row.drained_because}" if row.drained_because else ""
         also = f"; it is not fit{_reason(row)}" if unfit else ""
-        return f"{name} is drained{why}; `hadelect undrain {name}` ends this{also}"
+        return f"{name} is drained{why}; `{HADELECT} undrain {name}` ends this{also}"
     if unfit:
         return f"{name} is not fit" + _reason(row)
     if row.unready_because:

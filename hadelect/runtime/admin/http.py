@@ -24,6 +24,7 @@ from typing import Any, TypeVar
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.net.ports import PortError
 from hadelect.supervisor.linux import SHORTAGE_ERRNOS
 
@@ -293,7 +294,8 @@ POLICY = "; ".join(
 
 
 def web_page(text: str) -> str:
-    return TEMPLATE.replace(TEXT, html.escape(text))
+    page = TEMPLATE.replace("{{hadelect}}", str(HADELECT)).replace("{{unit}}", str(HAD_UNIT))
+    return page.replace(TEXT, html.escape(text))
 
 
 def wants_html(accept: str) -> bool:

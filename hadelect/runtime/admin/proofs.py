@@ -8,6 +8,7 @@ import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from hadelect.core.pool_name import HADELECT
 from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.threads import in_a_daemon_thread
 
@@ -27,7 +28,7 @@ class Proofs:
         failed = self.failed
         return [
             f"{name} failed its last drill ({stamp_of(failed[name])}): repair it, then"
-            " `hadelect drill`"
+            f" `{HADELECT} drill`"
             for name in members
             if name in failed
         ]

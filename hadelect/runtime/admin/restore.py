@@ -23,6 +23,7 @@ from hadelect.core.commands import is_pending
 from hadelect.core.controllee import may_stop
 from hadelect.core.events import Restart
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.core.queries import is_idle, leader_lives, reached
 from hadelect.core.state import State
 from hadelect.core.vocabulary import CommandKind, ControlleeState, Name
@@ -110,9 +111,9 @@ class Restorer:
         if self._driver.state.leading is None:
             return Outcome(False, f"{self._driver.rules.me} does not lead any more: try again")
         if self._is_busy:
-            return Outcome(False, "another restore is under way; see `hadelect status`")
+            return Outcome(False, f"another restore is under way; see `{HADELECT} status`")
         if len(request.name) > LONGEST_NAME or not request.reason.strip():
-            return Outcome(False, "name a copy of `hadelect state list`, and say --reason why")
+            return Outcome(False, f"name a copy of `{HADELECT} state list`, and say --reason why")
         self._running = asyncio.create_task(self._carry_out(Order(request, because, hold)))
         self._running.add_done_callback(lambda _: self._unready(self.unfinished))
         return await asyncio.shield(self._running)
@@ -205,11 +206,11 @@ class Restorer:
         await self._note(None)
         rules = self._driver.rules
         if rules.paused and not noted.has_paused:
-            return Outcome(True, f"{done}; `hadelect resume` starts {self._scheduler}")
+            return Outcome(True, f"{done}; `{HADELECT} resume` starts {self._scheduler}")
         try:
             await self._start(order)
         except StepFailed as failed:
-            return Outcome(False, f"{done}, but {failed}; see `hadelect status`", late=True)
+            return Outcome(False, f"{done}, but {failed}; see `{HADELECT} status`", late=True)
         return Outcome(True, f"{done}; {self._scheduler} runs again on {rules.me}")
 
     async def _start(self, order: Order) -> None:
@@ -255,7 +256,7 @@ class Restorer:
             why = "it ends, or is of an older release" if is_unknown_call(error) else reason(error)
             raise StepFailed(
                 f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
-                " type `systemctl restart hadelect-replication` there, and repeat this command"
+                f" type `systemctl restart {REPLICATION_UNIT}` there, and repeat this command"
             ) from None
 
     # --- The note on disk ---

@@ -14,6 +14,7 @@ from hadelect.core import vocabulary
 from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Controllee, PeerState
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     UNKNOWN_LAG_SECONDS,
     copy_now,
@@ -134,7 +135,7 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         is_near = rules.holds or holder in reached(rules, state, now)
         return f"{words}; `{end_of(known)}`{'' if is_near else f' on {holder}'} ends this"
     if holder in reached(rules, state, now):
-        return f"{words}; {holder} does not lead yet: `hadelect explain {holder}` says why"
+        return f"{words}; {holder} does not lead yet: `{HADELECT} explain {holder}` says why"
     if known.until:  # The others wait a fifth longer than the holder.
         free_at = known.until + (known.until - known.since) // 5
         words += f"; without {holder} it ends by itself, not before {stamp_of(free_at)}"
@@ -194,7 +195,7 @@ def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
     return (
         f"the file of {', '.join(names)} differs from the lists and the lease"
         f" ({seconds(rules.lease_ms):g} s) that the pool agreed on: {differs}; correct it and type"
-        " `hadelect reload` there, or, if it is right, `hadelect member apply`"
+        f" `{HADELECT} reload` there, or, if it is right, `{HADELECT} member apply`"
     )
 
 
@@ -301,7 +302,7 @@ def _warnings(
     if ends > 1:  # It runs at the moment, and may end again.
         yield (
             f"{rules.identity.controllee} ended {ends} times within"
-            f" {seconds(rules.restart_window_ms):g} s: `hadelect history --member {rules.me}`"
+            f" {seconds(rules.restart_window_ms):g} s: `{HADELECT} history --member {rules.me}`"
             " says why"
         )
     yield from (because(one) for one in two_leaders(rules, state, now))
@@ -345,7 +346,7 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
         yield (
             f"{', '.join(odd)} {'has' if len(odd) == 1 else 'have'} another configuration than"
             f" {', '.join(groups[usual])} ({usual}):"
-            " compare what `hadelect check config --format json` says on them"
+            f" compare what `{HADELECT} check config --format json` says on them"
         )
 
 
@@ -357,7 +358,7 @@ def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
         if Path(f"/proc/{controllee.pid}/exe").readlink().name.endswith(" (deleted)"):
             yield (
                 f"the program of {rules.identity.controllee} on {rules.me} was replaced:"
-                " `hadelect restart` starts the new one"
+                f" `{HADELECT} restart` starts the new one"
             )
 
 
@@ -510,7 +511,7 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
         f"warning: {text}" for text in (other_warnings(reply) if is_member else reply.warnings)
     ]
     if health.faults and is_member:  # As `hadelect status` says it, with what to do.
-        lines += ["", f"as {reply.answered_by} sees it; before you act, see `hadelect status`:"]
+        lines += ["", f"as {reply.answered_by} sees it; before you act, see `{HADELECT} status`:"]
         lines += [health.line, *health.fault_lines()]
     return "\n".join(lines).rstrip() + "\n"
 
@@ -722,5 +723,5 @@ def _conflicts(held: list[tuple[Name, Version | None]]) -> Iterator[str]:
             if conflicting(version, theirs):
                 yield (
                     f"{name} and {other} hold different states {version}:"
-                    " `hadelect state list` on both"
+                    f" `{HADELECT} state list` on both"
                 )

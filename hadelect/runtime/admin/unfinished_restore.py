@@ -11,6 +11,7 @@ from pathlib import Path
 
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
 from hadelect.supervisor.state_lock import restoring_path
 
 FORMAT = 1
@@ -28,14 +29,14 @@ class UnfinishedRestore:
         return (
             "a restore of the state is not finished, and no scheduler starts until it is:"
             f" `{restore_command(self.name, self.member)}` finishes it;"
-            " `hadelect state restore --cancel --reason WHY` goes on with the files as they are"
+            f" `{HADELECT} state restore --cancel --reason WHY` goes on with the files as they are"
         )
 
 
 def restore_command(name: str, member: str = "") -> str:
     """Return the command that restores this copy, ready to be pasted into a shell."""
     origin = f" --from {shlex.quote(member)}" if member else ""
-    return printable(f"hadelect state restore {shlex.quote(name)} --reason WHY{origin}")
+    return printable(f"{HADELECT} state restore {shlex.quote(name)} --reason WHY{origin}")
 
 
 def _path(state_dir: Path) -> Path:

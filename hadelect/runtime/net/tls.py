@@ -21,6 +21,7 @@ import grpc.aio
 from hadelect.config.model import TlsSpec
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.supervisor.linux import memory_file
 
 # --- The files of the certificate, and warnings for operators ---
@@ -78,7 +79,7 @@ def expiry_warning(expires_at: float, now: float) -> str:
     ends = f"ends in {days} day{'' if days == 1 else 's'}" if left > 0 else "has ended"
     return (
         f"the certificate (HAD_TLS_CERT, HAD_TLS_CA) {ends} ({day}), and members"
-        " take no new connection with it then; renew it, then hadelect reload"
+        f" take no new connection with it then; renew it, then {HADELECT} reload"
     )
 
 
@@ -238,7 +239,7 @@ def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
     except TimeoutError as error:
         return (
             "HAD_TLS_CERT: it could not be tried with gRPC, through which members talk"
-            f" ({error}): is this machine very busy? hadelect check config tries it again"
+            f" ({error}): is this machine very busy? {HADELECT} check config tries it again"
         )
     if not failure:
         return ""

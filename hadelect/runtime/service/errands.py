@@ -18,6 +18,7 @@ from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import CommandFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.log_events import Kind, logged
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause, CommandKind, Outcome
 from hadelect.runtime.driver import ErrandPort
 from hadelect.runtime.service.ledger import Ledger
@@ -211,7 +212,7 @@ class ServiceErrands:
             return plan
         warning = (
             f"the repair before the last start has failed ({plan}), so job ids may be given twice;"
-            " mend that, then run `hadelect restart`"
+            f" mend that, then run `{HADELECT} restart`"
         )
         self.unrepaired = warning if self.follows_crash else ""
         return StartPlan(given, warning=warning)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.messages import JobIds
+from hadelect.core.pool_name import HADELECT
 from hadelect.runtime.clock import stamp_at
 from hadelect.runtime.lock_file import write_whole
 from hadelect.runtime.threads import in_a_daemon_thread
@@ -68,9 +69,9 @@ class Ledger:
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []
         note = (
-            f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes:"
-            f" job ids {entry.first_void} to {entry.last_void} are void; `hadelect lost` names the"
-            f" jobs that are known ({entry.lost_jobs})"
+            f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes: job ids"
+            f" {entry.first_void} to {entry.last_void} are void; `{HADELECT} lost` names the jobs"
+            f" that are known ({entry.lost_jobs})"
         )
         return [note]
 

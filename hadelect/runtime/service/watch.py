@@ -27,6 +27,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Facts, ServiceReport
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import best_successor, reaches
 from hadelect.core.state import State
 from hadelect.core.vocabulary import CommandKind, ControlleeState, Name, Outcome
@@ -240,7 +241,7 @@ class ServiceWatch(Observer):
             return look
         text = (
             f"the scheduler gives job ids below {known.next_id}, which may have been given before;"
-            " read the log of its start, then run `hadelect restart`"
+            f" read the log of its start, then run `{HADELECT} restart`"
         )
         return replace(look, obstacles=(*look.obstacles, Obstacle(Severity.NOT_READY, text)))
 

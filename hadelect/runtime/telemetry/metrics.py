@@ -22,6 +22,7 @@ from prometheus_client import (
 from hadelect import __version__
 from hadelect.core.effects import Emit
 from hadelect.core.messages import PeerState
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     copy_now,
     copy_of,
@@ -104,7 +105,7 @@ class Metrics:
         self.peer_up = gauge("peer_up", "1 if heard within one lease.", "peer")
         self.peer_heard = gauge("peer_last_heard_seconds", "Silence of a peer.", "peer")
         self.members_fit = gauge("members_fit", "Members that could lead, this one included.")
-        self.pool_status = gauge("pool_status", "The exit code of `hadelect status` here.")
+        self.pool_status = gauge("pool_status", f"The exit code of `{HADELECT} status` here.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
         self.lease_remaining = gauge("lease_remaining_seconds", "Authority left; 0 if not leading.")
         self.controllee_up = gauge("controllee_up", "1 while our scheduler runs.")

@@ -22,6 +22,7 @@ from typing import BinaryIO
 
 from hadelect import __version__
 from hadelect.config.model import Config
+from hadelect.core import pool_name
 from hadelect.core.effects import Effect, Record
 from hadelect.core.events import Event
 from hadelect.core.record import (
@@ -95,7 +96,8 @@ class FlightRecorder(Observer):
         self, rules: Rules, found: Record | None, decision: Decision, *, same_boot: bool
     ) -> None:
         now = decision.state.now
-        beginning = Beginning(rules, found, same_boot, now, digest(decision.effects))
+        effects = digest(decision.effects)
+        beginning = Beginning(rules, found, same_boot, now, effects, pool_name.chosen())
         self._begin(Block(rules, decision.state, now, beginning))
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
@@ -198,7 +200,7 @@ class Ring:
             opening.append(Head(FORMAT, __version__, wall_clock(), boottime_ms()))
             if block.beginning is None:
                 continues = block.continues and self._kept
-                opening.append(Snapshot(block.rules, block.state, continues))
+                opening.append(Snapshot(block.rules, block.state, continues, pool_name.chosen()))
         elif block.rules is not self._rules:
             opening.append(NewRules(block.rules))
         self._rules = block.rules
