@@ -16,6 +16,7 @@ from hadelect import __version__
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
@@ -110,7 +111,7 @@ def identity_of(config: Config, version: str) -> Identity:
     me = config.me
     machine = socket.getfqdn(me.host)
     alone = sum(entry.host == me.host for entry in config.voters) == 1
-    name = f"had@{machine}" if alone else f"had-{me.port}@{machine}"
+    name = f"had{SUFFIX}@{machine}" if alone else f"had{SUFFIX}-{me.port}@{machine}"
     return Identity(name, machine, sinful(me), version.partition("\n")[0])
 
 

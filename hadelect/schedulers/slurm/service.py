@@ -13,6 +13,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
+from hadelect.core.pool_name import SUFFIX
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
@@ -238,8 +239,9 @@ class SlurmService(Service):
                 self._may_refuse = ran.code is None
 
     def _table(self) -> str:
-        """Two pools on one machine have two tables."""
-        return f"inet hadelect_{hashlib.sha256(os.fsencode(self._config().pool)).hexdigest()[:8]}"
+        """Two pools on one machine have two tables, also if their HAD_POOL is the same."""
+        pool = os.fsencode(f"{self._config().pool}{SUFFIX}")
+        return f"inet hadelect_{hashlib.sha256(pool).hexdigest()[:8]}"
 
     # --- After an unplanned end ---
 
