@@ -3,9 +3,12 @@
 import gc
 import os
 import signal
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
+
+from hadelect.core import pool_name
 
 _skipped: list[str] = []
 
@@ -70,3 +73,11 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         and session.exitstatus in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}
     ):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+@pytest.fixture
+def named_pool() -> Iterator[None]:
+    """This process serves the pool with the name b."""
+    pool_name.choose("b")
+    yield
+    pool_name.choose("")

@@ -63,7 +63,8 @@ def test_every_alert_is_in_the_manual() -> None:
 
 def test_no_text_stops_the_replication_daemon_before_had() -> None:
     """A leader needs that daemon for its last copy, and systemctl keeps the typed order."""
-    unsafe = re.compile(r"systemctl.* (\S*restart|stop|disable) .*-replication\S* hadelect-had")
+    units = r"(-replication\S* hadelect-had|REPLICATION_UNIT} {HAD_UNIT)"
+    unsafe = re.compile(rf"systemctl.* (\S*restart|stop|disable) .*{units}")
     patterns = ("*.md", "docs/**/*.md", "deploy/**/*", "scripts/**/*", "hadelect/**/*.py")
     files = [path for pattern in patterns for path in ROOT.glob(pattern) if path.is_file()]
     assert [path for path in files if unsafe.search(path.read_text(errors="replace"))] == []

@@ -29,6 +29,7 @@ def commands_in(text: str) -> list[list[str]]:
 def unknown_in(words: list[str]) -> list[str]:
     """Commands and options that do not exist."""
     command = cli
+    words = words[2:] if words[0] == "--pool-name" else words
     while isinstance(command, click.Group) and words and not words[0].startswith("-"):
         context = click.Context(command)
         if words[0] not in command.list_commands(context):

@@ -39,6 +39,7 @@ from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
+from hadelect.core.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
@@ -57,12 +58,15 @@ STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a m
 GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
-GOES_ON = "the pool may still carry it out; see `hadelect status`"
 
 dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
 
 
 # --- What all of them share, and `hadelect member` and `state` ---
+
+
+def goes_on() -> str:
+    return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
@@ -88,7 +92,7 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
     """Give the local member an order: a DrainRequest, say. Raises Failure."""
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
-    with if_interrupted("nothing was done" if is_dry else GOES_ON):
+    with if_interrupted("nothing was done" if is_dry else goes_on()):
         reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
     return reply
 
@@ -203,7 +207,7 @@ async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
         print_line(f"hadelect: warning: {reply.warning}", err=True)
     if request.dry_run or not reply.ok:
         return reply
-    with if_interrupted("the scheduler moves all the same; see `hadelect status`"):
+    with if_interrupted(f"the scheduler moves all the same; see `{HADELECT} status`"):
         return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
 
 
@@ -263,7 +267,7 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
     name = now.controllee.name or "its scheduler"
     text = (
         f"{member} has started {name}, but it ended again at once:"
-        f" `hadelect history --member {member}` says why"
+        f" `{HADELECT} history --member {member}` says why"
     )
     return CommandReply(ok=False, text=text, leader=now.member, late=True)
 
@@ -275,7 +279,7 @@ def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
 
 def _too_late(now: MemberStatus | None) -> CommandReply:
     if now is None:
-        text = "agreed, but nobody has taken over yet; see `hadelect status`"
+        text = f"agreed, but nobody has taken over yet; see `{HADELECT} status`"
         return CommandReply(ok=False, text=text, late=True)
     name, state = now.controllee.name or "its scheduler", now.controllee.state or "unknown"
     text = f"{now.member} leads, but {name} is not running there yet ({state}); see its log"
@@ -346,7 +350,7 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
     member = await entry_of(pool, member)
     request = RestartRequest(member=member, reason=reason, wait_seconds=wait)
     reply = await send(pool, request, wait)
-    with if_interrupted("the scheduler was restarted; see `hadelect status`"):
+    with if_interrupted(f"the scheduler was restarted; see `{HADELECT} status`"):
         now = _leader(await ask(pool)) if reply.ok else None
         return await _stays_up(pool, now, reply) if now else reply
 

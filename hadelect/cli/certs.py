@@ -20,11 +20,15 @@ from hadelect.cli.client import require_no_other_pool, send_here
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
 from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.pool_option import follow_file
 from hadelect.cli.replication import SOCKET
 from hadelect.cli.status import console, table_of
 from hadelect.cli.targets import check_socket, pool_of
 from hadelect.config.model import Address, PoolView, TlsSpec
-from hadelect.config.parser import DEFAULT_PATH, read_file
+from hadelect.config.parser import read_file
+from hadelect.config.places import conf_of
+from hadelect.core import pool_name
+from hadelect.core.pool_name import HADELECT
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.runtime.net.tls import DAY, WARNED
 from hadelect.schedulers.recipe import SetupError
@@ -67,7 +71,7 @@ class Site:
         if key is None:
             raise SetupError(
                 f"the authority's key is not here ({path}): run this where the first"
-                " `hadelect init` ran, or name the key with --ca-key"
+                f" `{HADELECT} init` ran, or name the key with --ca-key"
             )
         return Authority.of(_needed(self.tls.ca), key)
 
@@ -104,7 +108,7 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
     if pool.tls is None:
         text = "this configuration has no TLS: set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA"
         raise Failure(text, Exit.REFUSED)
-    conf = source.path or Path(os.environ.get("HADELECT_CONFIG") or DEFAULT_PATH)
+    conf = source.path or Path(os.environ.get("HADELECT_CONFIG") or conf_of(pool_name.chosen()))
     try:
         yield Site(pool, pool.tls, Layout(conf.absolute()))
     except SetupError as error:
@@ -114,7 +118,7 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
 def _needed(path: Path) -> bytes:
     content = content_of(path)
     if content is None:
-        raise SetupError(f"{path} does not exist; `hadelect check config` says more")
+        raise SetupError(f"{path} does not exist; `{HADELECT} check config` says more")
     return content
 
 
@@ -194,7 +198,7 @@ def issue(  # noqa: PLR0913, PLR0917 - One parameter per option.
         else:
             purpose, conf = Purpose.NEWCOMER, _with_newcomer(site, entry, is_witness=witness)
         write_all(site.layout.to_carry(Parcel(entry.host, purpose, conf, identity)))
-        print_steps([carry(site.layout, [entry.host], "hadelect init --from")])
+        print_steps([carry(site.layout, [entry.host], f"{HADELECT} init --from")])
 
 
 def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
@@ -236,7 +240,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
         own = [*identity_files(site.tls, identity), site.layout.record(me.host, identity)]
         _install(site, [*own, *files])
         hosts = [parcel.host for parcel in parcels]
-        print_steps([carry(site.layout, hosts, "hadelect certs install")])
+        print_steps([carry(site.layout, hosts, f"{HADELECT} certs install")])
 
 
 def _clients(site: Site) -> list[str]:
@@ -252,8 +256,12 @@ def _clients(site: Site) -> list[str]:
 @config_options
 def install(source: ConfigSource, file: str) -> None:
     """Take the certificate in FILE, from `hadelect certs renew`. The scheduler does not move."""
-    with site_of(source) as site:
+    try:
         parcel = read_parcel(Path(file))
+    except SetupError as error:
+        raise Failure(str(error), Exit.REFUSED) from error
+    follow_file(file, parcel.pool_name)
+    with site_of(source) as site:
         names = names_of(certificates_in(_needed(site.tls.cert))[0])
         if not set(names) & set(names_of(certificates_in(parcel.identity.cert)[0])):
             raise SetupError(f"{file} is for {parcel.host}, and this machine is {names[0]}")
@@ -277,7 +285,8 @@ def _install(site: Site, files: list[File]) -> None:
         reply = asyncio.run(send_here(site.pool, request, RELOAD_SECONDS))
         if not reply.ok:
             text = (
-                f"the member has not taken it: {'; '.join(reply.problems)}; then `hadelect reload`"
+                f"the member has not taken it: {'; '.join(reply.problems)}; then `{HADELECT}"
+                " reload`"
             )
             raise Failure(text, Exit.REFUSED)
         print_line("the member on this machine uses it from now on")

@@ -36,6 +36,7 @@ from hadelect.cli.targets import (
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
+from hadelect.core.pool_name import HAD_UNIT
 from hadelect.core.text import not_known, stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -319,7 +320,7 @@ def _warnings(
     refusals = refused_start.problems(answers.pool.state_dir)
     here = [f"HAD on this machine has refused to start: {text}" for text in refusals]
     if here or not answers.replies:
-        here.append("to start HAD on a member: `systemctl start hadelect-had`")
+        here.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
     yield from dict.fromkeys([*here, *map(stranger, strangers)])
     tags = {one.text: one for reply in order for one in tags_of(reply)}
     is_led = any(row.role == LEADER for row in rows)

@@ -25,6 +25,7 @@ from hadelect.cli.output import Exit, Failure, PluginStatus, counted, print_line
 from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
+from hadelect.core.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrillRequest,
@@ -169,7 +170,7 @@ class Drill:
 
     async def run(self) -> Report:
         """Raises CannotBegin, Failure."""
-        back = f"the scheduler returns to {self._home} by itself; see `hadelect status`"
+        back = f"the scheduler returns to {self._home} by itself; see `{HADELECT} status`"
         with if_interrupted(back):
             try:
                 async with self._lease():
@@ -283,12 +284,12 @@ class Drill:
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
         """Note why the drill ends at this member."""
         name = trial.member
-        trial.because, trial.remedy = because, "see `hadelect status`, then drill again"
+        trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
         if has_failed:
             _progress(f"{name}: failed")
             trial.verdict, self._failed[name] = FAILED, int(time.time())
             trial.remedy = (
-                f"see the scheduler's log there, repair it, `hadelect retry {name}`, drill again"
+                f"see the scheduler's log there, repair it, `{HADELECT} retry {name}`, drill again"
             )
 
     async def _cannot_lead(self, name: str) -> bool:
@@ -349,7 +350,7 @@ class Drill:
         runs = any(
             row.member == view.leader and row.controllee.state == RUNNING for row in view.members
         )
-        where = f"the scheduler runs on {view.leader}" if runs else "see `hadelect status` now"
+        where = f"the scheduler runs on {view.leader}" if runs else f"see `{HADELECT} status` now"
         if failed := [trial.member for trial in self._trials if trial.verdict == FAILED]:
             report.status, report.summary = "critical", f"{failed[0]} has failed; {where}"
             return report

@@ -136,11 +136,12 @@ def reset(source: ConfigSource, port: int | None) -> None:
 def print_next_steps(arguments: tuple[str, ...]) -> None:
     """`arguments`: those that this `hadelect had` was given."""
     from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
+    from hadelect.core.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 
-    start = shlex.join(("hadelect", "had", *arguments))
+    start = f"{HADELECT} {shlex.join(('had', *arguments))}"
     if SYSTEMD_RUNS.is_dir():
-        start = "systemctl start hadelect-had"
+        start = f"systemctl start {HAD_UNIT}"
     print_line(
-        "next: hadelect had --reset-membership on every other member that is stopped; when all have"
-        f" this list, on each: {start}"
+        f"next: {HADELECT} had --reset-membership on every other member that is stopped; when all"
+        f" have this list, on each: {start}"
     )

@@ -13,10 +13,14 @@ import click
 from hadelect.cli.check import ConfigReport, report_for
 from hadelect.cli.options import ConfigSource, Setting, format_option
 from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
+from hadelect.cli.pool_option import follow_file
 from hadelect.config import service_address, values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
-from hadelect.config.parser import DEFAULT_PATH
+from hadelect.config.places import conf_of
+from hadelect.config.replication import daemons_of
+from hadelect.config.values import Settings
+from hadelect.core import pool_name
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named
@@ -24,8 +28,9 @@ from hadelect.setup.conf import Wish, choose, text_of
 from hadelect.setup.files import Change, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout
+from hadelect.setup.other_pools import ports_for
 from hadelect.setup.parcel import read_parcel
-from hadelect.setup.pool import entry_of, settings_in
+from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
 
 UNITS = "etc/systemd/system"
 
@@ -85,17 +90,23 @@ def init(
     It ends with `hadelect check config` and the next steps. On a terminal it asks for what is
     missing. It refuses to found a pool if a hadelect of another authority answers at a member.
 
+    With --pool-name it sets up one more pool on these machines, and chooses free ports for it. It
+    refuses a port, a path or an address that another pool of this machine is configured to use.
+
     Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
     """
     if parcel and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
     top, report = Path(root).absolute(), Report(dry_run)
-    layout = Layout(top / DEFAULT_PATH.relative_to("/"), top)
     try:
-        if parcel:
-            plan = other_machine(read_parcel(Path(parcel)), layout, top / UNITS)
+        carried = read_parcel(Path(parcel)) if parcel else None
+        if parcel and carried:
+            follow_file(parcel, carried.pool_name)
+        layout = Layout(conf_of(pool_name.chosen(), top), top)
+        if carried:
+            plan = other_machine(carried, layout, top / UNITS)
         else:
-            plan = first_machine(_conf(_wish(asked), layout, report), layout, top / UNITS)
+            plan = first_machine(_conf(_wish(asked, top), layout, report), layout, top / UNITS)
         _require_below(top, plan)
         _install(plan, report, force=force)
     except SetupError as error:
@@ -122,7 +133,22 @@ def _conf(wish: Wish, layout: Layout, report: Report) -> str:
     settings.in_force()
     if settings.errors:
         raise SetupError("\n".join(settings.errors))
+    if pool_name.chosen():
+        report.choices.append(_ports_in_words(settings))
     return text
+
+
+def _ports_in_words(settings: Settings) -> str:
+    def ports(entries: tuple[Address, ...]) -> str:
+        return " and ".join(dict.fromkeys(str(entry.port) for entry in entries))
+
+    voters = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
+    found = [f"{ports(voters)} (TCP and UDP) for HAD"]
+    if daemons := daemons_of(settings):
+        found.append(f"{ports(daemons)} for replication")
+    if http := settings.http("HAD_HTTP_ADDRESS"):
+        found.append(f"{http[1]} for HTTP")
+    return f"ports: {', '.join(found)}"
 
 
 def _require_below(root: Path, plan: Installation) -> None:
@@ -165,7 +191,7 @@ def _install(plan: Installation, report: Report, *, force: bool) -> None:
 # --- The options, and the questions for those that are missing ---
 
 
-def _wish(asked: dict[str, Any]) -> Wish:
+def _wish(asked: dict[str, Any], root: Path) -> Wish:
     """Raises SetupError, click.UsageError."""
     for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
         if not text.isprintable():
@@ -174,15 +200,15 @@ def _wish(asked: dict[str, Any]) -> Wish:
     scheduler = recipe_named(asked["scheduler"] or _ask("--scheduler", question, recipe_named))
     is_interview = not asked["scheduler"] or not (asked["members"] or scheduler.members)
     named = asked["members"] or ",".join(scheduler.members)
-    members = _entries(
-        named or _ask("--members", "The head nodes, highest priority first", _entries)
-    )
+    named = named or _ask("--members", "The head nodes, highest priority first", _entries)
+    port, http_port = _ports(named, root)
+    members = _entries(named, port)
     witness = asked["witness"] or ""
     if is_interview and len(members) == 2 and not (witness or asked["lock_file"]):
         witness = _ask(
             "--witness", "A third machine that only votes (or none)", _entries, optional=True
         )
-    witnesses = _entries(witness)
+    witnesses = _entries(witness, port)
     _require_different(members, witnesses)
     state = asked["state"] or ""
     if is_interview and not (state or scheduler.state):
@@ -203,7 +229,17 @@ def _wish(asked: dict[str, Any]) -> Wish:
         asked["state_is"] or "",
         _path(asked["lock_file"]) if asked["lock_file"] else None,
         asked["settings"],
+        http_port,
     )
+
+
+def _ports(members: str, root: Path) -> tuple[int, int | None]:
+    """Return the port of an entry that names none, and a named pool's port for HTTP."""
+    if not pool_name.chosen():
+        return HAD_PORT, None
+    typed = [entry_of(one).port for one in values.entries(members) if has_port(one)]
+    ports = ports_for(root, typed[0] if typed else None)
+    return ports.had, ports.http
 
 
 def _ask(
@@ -223,8 +259,8 @@ def _ask(
             return answer
 
 
-def _entries(text: str) -> tuple[Address, ...]:
-    return tuple(map(entry_of, values.entries(text)))
+def _entries(text: str, port: int = HAD_PORT) -> tuple[Address, ...]:
+    return tuple(entry_of(one, port) for one in values.entries(text))
 
 
 def _require_different(members: tuple[Address, ...], witnesses: tuple[Address, ...]) -> None:

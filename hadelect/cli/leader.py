@@ -14,6 +14,7 @@ from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, print_line
 from hadelect.cli.targets import on_this_machine, pool_to_ask, status_json
 from hadelect.config.model import PoolView
+from hadelect.core.pool_name import HADELECT
 
 HTTP_SECONDS = 0.3
 RETRY_SECONDS = 0.2
@@ -81,4 +82,4 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     line = health.judge_pool(view).line
     if not answers.replies:
         return "", Exit.NO_ANSWER, line
-    return "", Exit.NONE, f"{line}; `hadelect status` says what to do"
+    return "", Exit.NONE, f"{line}; `{HADELECT} status` says what to do"

@@ -14,6 +14,7 @@ import click
 from hadelect import __version__
 from hadelect.cli.options import LazyGroup
 from hadelect.cli.output import Exit, close_stdout, print_line
+from hadelect.cli.pool_option import pool_option
 
 # Name -> (module, attribute, what `hadelect --help` says).
 COMMANDS = {
@@ -63,6 +64,7 @@ OTHERS_WORDS = {
     cls=LazyGroup,
     table=COMMANDS,
     others_words=OTHERS_WORDS,
+    params=[pool_option()],
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__, prog_name="hadelect", message="%(prog)s %(version)s")

@@ -49,6 +49,7 @@ from hadelect.config.errors import Refused, printable
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.text import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
@@ -234,7 +235,7 @@ def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) 
     if lists != [list(read.members), list(read.witnesses)] or not same_lease:
         text = (
             "nothing was done: the file has changed since the member on this machine read it;"
-            " type `hadelect reload` first"
+            f" type `{HADELECT} reload` first"
         )
         raise Failure(text, Exit.REFUSED)
 
@@ -363,7 +364,7 @@ def _newcomer_refusal(
     if isinstance(answer, NoAnswer):
         if request.force:
             return ""
-        return f"no answer from {name} ({answer.why}); has `hadelect had` been started there?"
+        return f"no answer from {name} ({answer.why}); has `{HADELECT} had` been started there?"
     own = next((row for row in answer.members if row.member == name), MemberStatus())
     if own.version == FIRST_RELEASE:
         return f"{name} runs hadelect {own.version}: upgrade it first"
@@ -388,7 +389,7 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
     except Failure as failure:
         if request.dry_run or failure.exit_code == Exit.INTERRUPTED:
             raise
-        text = f"{failure.message}\n`hadelect member list` shows whether the list has changed"
+        text = f"{failure.message}\n`{HADELECT} member list` shows whether the list has changed"
         raise Failure(text, Exit(failure.exit_code)) from failure
 
 
@@ -552,9 +553,11 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
     if result.survives is not None:
         print_line(f"failures that the pool survives: {_survives_in_words(result)}")
     if result.stop_on:
-        print_line(f"no member any more, stop `hadelect had` there: {' '.join(result.stop_on)}")
+        print_line(f"no member any more, stop `{HADELECT} had` there: {' '.join(result.stop_on)}")
     if result.write_on:
-        print_line(f"write this on {' '.join(result.write_on)}, then type `hadelect reload` there:")
+        print_line(
+            f"write this on {' '.join(result.write_on)}, then type `{HADELECT} reload` there:"
+        )
     for line in result.write:
         print_line(f"  {line}")
     sys.exit(code)

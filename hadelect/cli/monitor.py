@@ -30,6 +30,7 @@ from hadelect.config.errors import printable
 from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HADELECT
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.failures import (
     CLOCKS_APART,
@@ -102,7 +103,7 @@ def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
 
 
 def _test(pool: PoolView, spec: MonitorSpec) -> Report:
-    text = f"this is a test of `hadelect monitor` on {socket.gethostname()}"
+    text = f"this is a test of `{HADELECT} monitor` on {socket.gethostname()}"
     try:
         announce(spec, Announcement(pool.pool, "ok", text, (text,)))
     except NotSent as error:
@@ -419,8 +420,8 @@ def _announcement(pool: PoolView, news: Iterable[Known], present: Present) -> An
         *_unread(present),
         "",
         "Times are UTC. All changes of that time:",
-        f"  hadelect history --pool --since {_clock(begin - 60)}",
-        f"Sent by `hadelect monitor` on {socket.gethostname()}.",
+        f"  {HADELECT} history --pool --since {_clock(begin - 60)}",
+        f"Sent by `{HADELECT} monitor` on {socket.gethostname()}.",
     )
     status = "ok" if word == "over" else word
     return Announcement(pool.pool, status, f"{word}: {_summary(ordered)}", lines)

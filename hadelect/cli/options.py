@@ -17,6 +17,7 @@ from typing import Any
 import click
 
 from hadelect.cli.output import Exit, close_stdout
+from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
 
 Command = Callable[..., Any]
 
@@ -53,7 +54,8 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
     @click.option(
         "--config",
         metavar="FILE",
-        help="Configuration  [default: $HADELECT_CONFIG, else /etc/hadelect/hadelect.conf]",
+        help="Configuration  [default: $HADELECT_CONFIG, else /etc/hadelect/hadelect.conf, or that"
+        " of --pool-name]",
     )
     @click.option(
         "--set",
@@ -65,6 +67,7 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
     )
     @functools.wraps(command)
     def run(*, config: str | None, settings: tuple[str, ...], **given: object) -> Any:
+        follow_config(config)
         return command(source=ConfigSource(config, settings), **given)
 
     return run
@@ -168,8 +171,9 @@ class ListByDefault(click.Group):
     """Without a command: list."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        is_named = bool(args) and not args[0].startswith("-")
-        if not is_named and not set(args[:1]) & set(ctx.help_option_names):
+        rest = args[after_pool_option(args) :]
+        is_named = bool(rest) and not rest[0].startswith("-")
+        if not is_named and not set(rest[:1]) & set(ctx.help_option_names):
             args = ["list", *args]
         return super().parse_args(ctx, args)
 
@@ -205,6 +209,7 @@ class LazyGroup(click.Group):
             raise click.UsageError(f"No such command '{cmd_name}'{hint}", ctx)
         module, attribute, _ = self._table[cmd_name]
         command: click.Command = getattr(importlib.import_module(module), attribute)
+        add_pool_option(command)
         return command
 
     def invoke(self, ctx: click.Context) -> Any:

@@ -24,7 +24,7 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import GOES_ON, if_interrupted, operator, order, send
+from hadelect.cli.admin import goes_on, if_interrupted, operator, order, send
 from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
@@ -38,6 +38,7 @@ from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_same_pool
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import lag_in_words
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
@@ -159,7 +160,7 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
     if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
         raise Failure(
             "no leader has taken this command, and no replication daemon runs here: type it on a"
-            " head node where `hadelect replication` runs",
+            f" head node where `{HADELECT} replication` runs",
             Exit.NO_ANSWER,
         )
     wanted = pb.FetchCopyRequest(name=name, member=request.member, prefer_own=True)
@@ -241,7 +242,7 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
         text = f"{problem.text}; {problem.remedy}"
         if problem.exit_code is Exit.NO_ANSWER:
             text = (
-                f"no replication daemon answers on {socket}: start `hadelect replication` on this"
+                f"no replication daemon answers on {socket}: start `{HADELECT} replication` on this"
                 " machine, or name its configuration with --config"
             )
         raise Failure(text, problem.exit_code)
@@ -265,7 +266,7 @@ async def _daemon_has_started(source: ConfigSource) -> None:
 async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:
     request.operator = operator()
     async with daemon_of(source) as daemon:
-        with if_interrupted(GOES_ON):
+        with if_interrupted(goes_on()):
             reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
     return reply
 

@@ -36,6 +36,7 @@ from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.text import Topic, survives
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
@@ -193,7 +194,7 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
     if not member:
         why = local.why if isinstance(local, NoAnswer) else "it answered for another"
         raise Failure(
-            f"the member on this machine did not answer ({why}); name one: `hadelect explain"
+            f"the member on this machine did not answer ({why}); name one: `{HADELECT} explain"
             f" {pool.members[0].name if pool.members else 'MEMBER'}`",
             Exit.NO_ANSWER,
         )
@@ -299,7 +300,7 @@ def _proved(view: StatusReply) -> str:
             days.setdefault(day, []).append(row.member)
     named = (f"{' '.join(names)} {day}" for day, names in days.items())
     when = ", ".join(named if len(days) > 1 else days)
-    return when and f"passed `hadelect drill`: {when}"
+    return when and f"passed `{HADELECT} drill`: {when}"
 
 
 def _headlines(view: StatusReply, health: Health) -> list[str]:

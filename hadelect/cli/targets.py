@@ -14,6 +14,7 @@ from hadelect.config.errors import ConfigError, Refused, printable
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
+from hadelect.core.pool_name import HADELECT
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -62,7 +63,7 @@ def pool_to_ask(source: ConfigSource) -> PoolView:
         if check_socket(pool.control_socket) and not _listens(pool.http_address):
             raise
         first, *others = failure.message.splitlines()
-        more = f" (and {len(others)} more: `hadelect check config`)" if others else ""
+        more = f" (and {len(others)} more: `{HADELECT} check config`)" if others else ""
         print_line(f"hadelect: {first}{more}; the member that runs here answers", err=True)
         return pool
 
@@ -206,7 +207,7 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
         return SocketProblem(f"you may not use {path}", remedy, Exit.REFUSED)
     if error.errno in {errno.EAGAIN, errno.ETIMEDOUT, None}:
         text = f"the member behind {path} does not take calls: it hangs or is stopped"
-        return SocketProblem(text, "see `hadelect status` and its log", Exit.NO_ANSWER)
+        return SocketProblem(text, f"see `{HADELECT} status` and its log", Exit.NO_ANSWER)
     reasons = {
         errno.ENOENT: f"{path} does not exist",
         errno.ENOTDIR: f"{path} does not exist",
@@ -214,7 +215,7 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
     }
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        "commands are given on a central manager: start `hadelect had` there, or name its"
+        f"commands are given on a central manager: start `{HADELECT} had` there, or name its"
         " configuration with --config or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

@@ -16,6 +16,7 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import Kind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
+from hadelect.core.pool_name import SUFFIX
 
 LONGEST_POOL = 255  # Characters.
 LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
@@ -248,7 +249,7 @@ def places(settings: Settings, config: Config) -> None:
         settings.error(
             "HAD_CONTROL_SOCKET",
             f"must be at most {LONGEST_SOCKET_PATH} bytes, as the kernel allows",
-            "set a shorter HAD_CONTROL_SOCKET, such as /run/hadelect.sock",
+            f"set a shorter HAD_CONTROL_SOCKET, such as /run/hadelect{SUFFIX}.sock",
         )
     if config.replication and len(os.fsencode(config.replication_socket)) > LONGEST_SOCKET_PATH:
         settings.error(

@@ -27,6 +27,7 @@ from hadelect.config.schema import builtins
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HADELECT
 
 # A placeholder while errors are collected; it never leaves this module.
 _NOBODY = Address("", "localhost", 0)
@@ -71,7 +72,7 @@ def load_again(
     text = (
         f"this member, {running.name}, is not in it any more; it goes on, but would not start again"
     )
-    remedy = f"add it, or take it out of the pool: `hadelect member remove {running.name}`"
+    remedy = f"add it, or take it out of the pool: `{HADELECT} member remove {running.name}`"
     settings.warn("HAD_LIST", text, remedy)
     return _checked(settings, running)
 

@@ -13,8 +13,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 
-from hadelect.config import schema
+from hadelect.config import places, schema
 from hadelect.config.errors import ConfigError, Finding, Place, Refused, printable
+from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
@@ -718,12 +719,11 @@ def _files_in(directory: Path) -> list[Path]:
 
 # --- The sources of configuration, in their order; the last value counts ---
 #
-# 1. `--config FILE`, otherwise $HADELECT_CONFIG, otherwise /etc/hadelect/hadelect.conf
+# 1. `--config FILE`, otherwise $HADELECT_CONFIG, otherwise this pool's own file (places.py)
 # 2. `config.d/*.conf` beside that file, in the order of their names
 # 3. the environment (`_HADELECT_NAME=value`)
 # 4. `--set NAME=VALUE`
 
-DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
 PREFIX = "_HADELECT_"
 _LINES = re.IGNORECASE | re.MULTILINE
 
@@ -732,8 +732,22 @@ def read(
     path: Path | None, sets: Sequence[str], environ: Mapping[str, str], builtin: dict[str, str]
 ) -> Language:
     """Read all sources, without checking values. Raises ConfigError if a file cannot be read."""
-    language = Language(Macros(environ, builtin))
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
+    language = _read_files(main, beside, environ, builtin)
+    _environment(language, environ)
+    _sets(language, sets)
+    return language
+
+
+def read_installed(path: Path, builtin: dict[str, str]) -> Language:
+    """Read only the files of a pool, which may have none. Raises ConfigError."""
+    return _read_files(path if os.path.lexists(path) else None, _config_d(path), {}, builtin)
+
+
+def _read_files(
+    main: Path | None, beside: Sequence[Path], environ: Mapping[str, str], builtin: dict[str, str]
+) -> Language:
+    language = Language(Macros(environ, builtin))
     if main is not None:
         builtin["config_root"] = str(main.absolute().parent)
         _read(language, main)
@@ -745,8 +759,6 @@ def read(
         elif file.suffix.lower() in {"", ".conf", ".config", ".txt"} and _seems_ours(file):
             text = "is not read: its name does not end with .conf"
             language.warnings.append(Finding(Place(str(file)), text, "rename or remove it"))
-    _environment(language, environ)
-    _sets(language, sets)
     return language
 
 
@@ -773,21 +785,25 @@ def _files(
 ) -> tuple[Path | None, list[Path]]:
     """The main file, and the files in config.d beside it."""
     named = path or (Path(environ["HADELECT_CONFIG"]) if environ.get("HADELECT_CONFIG") else None)
-    main = named or DEFAULT_PATH
-    directory = main.parent / "config.d"
-    try:  # Names with a leading dot are editors' own files.
-        beside = [file for file in _files_in(directory) if file.name[0] != "."]
-    except OSError as error:
-        text = f"{directory}: cannot be read ({error.strerror}); correct its permissions"
-        raise ConfigError([printable(text)], unreadable=True) from error
+    main = named or places.conf_of(pool_name.chosen())
+    beside = _config_d(main)
     if named is not None or main.exists():
         return main, beside
     if nothing_else and not any(file.suffix == ".conf" for file in beside):
-        raise ConfigError(
-            [f"{main}: does not exist; write it, or name a file: --config FILE"],
-            unreadable=True,
-        )
+        text = f"{main}: does not exist; write it, or name a file: --config FILE"
+        if others := [name for name in places.pool_names() if name != pool_name.chosen()]:
+            text += f", or a pool of this machine: {pool_name.OPTION} {' or '.join(others)}"
+        raise ConfigError([text], unreadable=True)
     return None, beside
+
+
+def _config_d(main: Path) -> list[Path]:
+    directory = main.parent / "config.d"
+    try:  # Names with a leading dot are editors' own files.
+        return [file for file in _files_in(directory) if file.name[0] != "."]
+    except OSError as error:
+        text = f"{directory}: cannot be read ({error.strerror}); correct its permissions"
+        raise ConfigError([printable(text)], unreadable=True) from error
 
 
 def _has_prefix(environ: Mapping[str, str]) -> bool:

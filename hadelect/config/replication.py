@@ -15,6 +15,7 @@ from hadelect.config.errors import Refused, Unresolved
 from hadelect.config.model import Address, Config, ErrandSpec, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import Settings
+from hadelect.core.pool_name import HADELECT
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
 SHORTEST_KEY = 16  # Bytes.
@@ -228,5 +229,5 @@ def _beside(settings: Settings, root: Path) -> None:
         settings.warn(
             STATE,
             f"uid {os.geteuid()} may not write to {parent}, where a second copy lies",
-            "run `hadelect replication` as a user who may",
+            f"run `{HADELECT} replication` as a user who may",
         )

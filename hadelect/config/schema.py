@@ -13,6 +13,8 @@ import pwd
 from collections.abc import Iterable
 from enum import Enum
 
+from hadelect.config import places
+from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
 
 
@@ -136,9 +138,9 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_ON_LEADER_CHANGE", ARGUMENTS, "", "hook on every member after the leader changed", change=LIVE),
     Variable("HAD_HOOK_TIMEOUT", SECONDS, "10", "a hook that takes longer has failed", 0.1, DAY, change=LIVE),
     # Files, addresses, security.
-    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running scheduler, history; on a local disk"),
+    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running scheduler, history; on a local disk. Default with --pool-name: /var/lib/hadelect-pools/NAME"),
     Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Unix socket for operators, mode 0660"),
-    Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "/metrics, /leader, /health, /ready, status page; off for none; port 0 picks one, which the log names"),
+    Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "/metrics, /leader, /health, /ready, status page; off for none; port 0 picks one, which the log names. Default with --pool-name: off"),
     Variable("HAD_SERVICE_ADDRESS", TEXT, "", "IPv4 or IPv6 address that moves with the scheduler: 10.0.0.100/24, or 10.0.0.100/24 dev eth0; the same address on all members"),
     Variable("HAD_TLS_CERT", PATH, "", "certificate of this member; with HAD_TLS_KEY and HAD_TLS_CA: mutual TLS; read again at a reload", change=LIVE),
     Variable("HAD_TLS_KEY", PATH, "", "its private key", change=LIVE),
@@ -196,9 +198,15 @@ WITHOUT_EFFECT = frozenset({
 })  # fmt: skip
 
 
-def builtins(host_name: str, addresses: Iterable[str] = ()) -> dict[str, str]:
-    """The values of $(NAME) that nobody has defined. Keys are in lower case."""
+def builtins(
+    host_name: str, addresses: Iterable[str] = (), pool: str | None = None
+) -> dict[str, str]:
+    """The values of $(NAME) that nobody has defined. Keys are in lower case.
+
+    `pool` is the name of another pool of this machine, if the values are for that one.
+    """
     defaults = {row.name: row.default for row in VARIABLES if "<X>" not in row.name}
+    defaults |= places.defaults_of(pool_name.chosen() if pool is None else pool)
     of_host = of_this_host(host_name, addresses)
     found = {**defaults, **PREDEFINED, **of_host}
     return {name.lower(): text for name, text in found.items()}

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TypeVar
 
+from hadelect.config import places
 from hadelect.config.errors import Finding, Place, Refused
 from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Language, Macros
@@ -28,6 +29,7 @@ from hadelect.config.schema import (
     Variable,
     builtins,
 )
+from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import LONGEST_LEASE_MS
 
@@ -600,7 +602,10 @@ class Settings:
         except Refused as refused:
             self._refuse(name, refused)
             pristine = Macros({}, builtins("localhost"))
-            return parse(pristine.expand(self._rows[name].default))
+            default = self._rows[name].default
+            if name in places.defaults_of(pool_name.chosen()):
+                default = pristine.default(name)
+            return parse(pristine.expand(default))
 
     def _within(self, name: str, *, whole: bool = False) -> Callable[[str], float]:
         row = self._rows[name]

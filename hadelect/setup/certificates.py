@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hadelect.config.values import is_literal
+from hadelect.core.pool_name import HADELECT
 from hadelect.schedulers.recipe import SetupError
 
 DAYS = 5 * 365
@@ -73,7 +74,7 @@ class Authority:
                 return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))  # Other machines get this.
         raise SetupError(
             "the key is of no authority in HAD_TLS_CA; it may be left from an earlier pool. Run"
-            " this where the first init ran, or give `hadelect certs` the right key: --ca-key"
+            f" this where the first init ran, or give `{HADELECT} certs` the right key: --ca-key"
         )
 
     @property
@@ -107,7 +108,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
         raise SetupError(
-            "a file holds no certificate in PEM; `hadelect check config` says which"
+            f"a file holds no certificate in PEM; `{HADELECT} check config` says which"
         ) from None
 
 

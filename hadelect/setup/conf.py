@@ -14,8 +14,10 @@ from hadelect.config.shared_place import (
     mounts_to_guard,
     unmounted,
 )
+from hadelect.core import pool_name
+from hadelect.core.pool_name import HADELECT, SUFFIX
 from hadelect.schedulers.recipe import Recipe, SetupError
-from hadelect.setup.pool import HAD_PORT, REPLICATION_PORT, with_port
+from hadelect.setup.pool import replication_port, with_port
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # What `init` chooses, or has an option for: no --set may change it behind its back.
@@ -38,6 +40,7 @@ class Wish:
     state_is: str  # local, shared, or "" to find it out.
     lock_file: Path | None
     settings: tuple[str, ...]  # NAME=VALUE.
+    http_port: int | None = None  # Only a pool with a name gets one of its own.
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,20 +102,22 @@ def _sharing(wish: Wish) -> tuple[bool, str]:
 
 
 def _lock_beside(state: Path) -> Path:
-    return (state if state.is_dir() else state.parent) / "hadelect.lock"
+    return (state if state.is_dir() else state.parent) / f"hadelect{SUFFIX}.lock"
 
 
 def text_of(wish: Wish, choice: Choice) -> str:
     witnesses = ", ".join(entry.name for entry in wish.witnesses)
+    manual = "See `man hadelect.conf`."
     parts = [
-        "# Written by `hadelect init`: the same file on every member. See `man hadelect.conf`.\n",
+        f"# Written by `{HADELECT} init`: the same file on every member. {manual}\n",
         "# Highest priority first. Each port is used for TCP and UDP.",
         f"HAD_LIST = {', '.join(entry.name for entry in wish.members)}",
         witnesses and f"# These vote and never lead.\nHAD_WITNESS_LIST = {witnesses}",
-        f"HAD_POOL = {wish.scheduler.pool}",
+        f"HAD_POOL = {pool_name.chosen() or wish.scheduler.pool}",
+        wish.http_port and f"HAD_HTTP_ADDRESS = :{wish.http_port}",
         f"HAD_ARBITRATION = {choice.mode}",
         choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
-        "\n# Mutual TLS. `hadelect certs` shows when the certificates end, and renews them.",
+        f"\n# Mutual TLS. `{HADELECT} certs` shows when the certificates end, and renews them.",
         "HAD_TLS_CERT = $(CONFIG_ROOT)/tls/cert.pem",
         "HAD_TLS_KEY  = $(CONFIG_ROOT)/tls/key.pem",
         "HAD_TLS_CA   = $(CONFIG_ROOT)/tls/ca.pem\n",
@@ -152,7 +157,4 @@ REPLICATION_LIST = {replication_list(wish.members)}
 
 
 def replication_list(members: Sequence[Address]) -> str:
-    """51450 becomes 41450, 51451 becomes 41451."""
-    below = HAD_PORT - REPLICATION_PORT
-    ports = (one.port - below if one.port > 2 * below else one.port + 1 for one in members)
-    return ", ".join(map(with_port, members, ports))
+    return ", ".join(with_port(one, replication_port(one.port)) for one in members)

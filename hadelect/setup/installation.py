@@ -7,6 +7,7 @@ from hadelect.config import own_entry
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, TlsSpec
 from hadelect.config.mounts import file_system_of
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.net.knock import Found
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
@@ -16,8 +17,9 @@ from hadelect.setup.certificates import Authority, Identity
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
+from hadelect.setup.other_pools import require_apart
 from hadelect.setup.parcel import Parcel, Purpose
-from hadelect.setup.pool import settings_in
+from hadelect.setup.pool import settings_in, settings_with_config_d
 from hadelect.setup.running import Running, look_around
 
 
@@ -60,7 +62,7 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
     if waiting:
         force = " --force" * (change is Change.REPLACED)
-        own.next_steps.insert(0, steps.carry(layout, waiting, f"hadelect init{force} --from"))
+        own.next_steps.insert(0, steps.carry(layout, waiting, f"{HADELECT} init{force} --from"))
     return own
 
 
@@ -72,8 +74,8 @@ def _require_no_other_pool(running: Running) -> None:
     for daemon in running.conflicting:
         if daemon.found is Found.OTHER_AUTHORITY:
             join = (
-                "run `hadelect certs issue` with this machine's name where the first init ran, and"
-                " `hadelect init --from FILE` here"
+                f"run `{HADELECT} certs issue` with this machine's name where the first init ran,"
+                f" and `{HADELECT} init --from FILE` here"
             )
         elif daemon.found is Found.WITHOUT_TLS and running.here is None:
             join = "copy hadelect.conf from one of its members"
@@ -82,7 +84,8 @@ def _require_no_other_pool(running: Running) -> None:
         raise SetupError(
             f"a hadelect answers at {daemon.name} and {daemon.conflict}; a new pool would start a"
             f" second scheduler beside it. To join its pool, {join}. To replace its pool, first run"
-            " `systemctl stop hadelect-had` on all of its members"
+            f" `systemctl stop {HAD_UNIT}` on all of its members. If that pool is another one,"
+            " give this pool a free port with --members HOST:PORT,…"
         )
 
 
@@ -140,8 +143,9 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
     conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
     files = [conf, *identity_files(tls, parcel.identity)]
+    require_apart(settings_with_config_d(parcel.conf, layout.conf), layout.root)
     if parcel.purpose is Purpose.CLIENT:
-        return Installation(files, [steps.ASK])
+        return Installation(files, [steps.ask()])
     pool = Pool.of(settings)
     named = tuple(entry for entry in pool.voters if entry.host.lower() == parcel.host.lower())
     me = own_entry_among(named or pool.voters)
@@ -177,5 +181,5 @@ def _require_own_directory(pool: Pool, scheduler: Recipe) -> None:
     if text := next(files_of_others(roots, scheduler.neighbours), ""):
         raise SetupError(
             f"{text}; move the scheduler's state to a directory of its own, name that directory in"
-            f" {scheduler.state_option}, and run `hadelect init` again on the first machine"
+            f" {scheduler.state_option}, and run `{HADELECT} init` again on the first machine"
         )

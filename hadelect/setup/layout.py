@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config.model import TlsSpec
+from hadelect.core import pool_name
+from hadelect.core.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.schedulers.recipe import SetupError, deploy
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of
@@ -73,19 +75,22 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
 
 
 def unit_files(units: Path) -> list[File]:
-    """Only without the package, which has its own."""
+    """Only without the package, which has its own. A pool with a name gets the templates."""
     command = str(Path(sys.executable).with_name("hadelect"))
     return [
         File(units / unit.name, unit.read_text().replace(UNITS_COMMAND, command).encode())
         for unit in sorted(deploy().glob("systemd/*"))
+        if ("@" in unit.name) == bool(pool_name.chosen())
     ]
 
 
 def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:
     """What the scheduler of that directory of deploy/ needs of hadelect's unit."""
     files = []
-    for path in sorted(deploy().glob(f"{example}/hadelect-had.service.d/*")) if example else ():
+    for path in sorted(deploy().glob(f"{example}/{HAD_UNIT.plain}.service.d/*")) if example else ():
         text = path.read_text()
-        text = text if replicates else text.replace(" hadelect-replication.service", "")
-        files.append(File(units / path.parent.name / path.name, text.encode()))
+        text = text if replicates else text.replace(f" {REPLICATION_UNIT.plain}.service", "")
+        for unit in (HAD_UNIT, REPLICATION_UNIT):
+            text = text.replace(f"{unit.plain}.service", f"{unit}.service")
+        files.append(File(units / f"{HAD_UNIT}.service.d" / path.name, text.encode()))
     return files

@@ -12,7 +12,7 @@ from hadelect.config.schema import builtins
 from hadelect.config.values import Settings
 from hadelect.schedulers.recipe import SetupError
 
-HAD_PORT, REPLICATION_PORT = 51450, 41450
+HAD_PORT, REPLICATION_PORT, HTTP_PORT = 51450, 41450, 9460
 
 
 def settings_in(text: str, path: Path) -> Settings:
@@ -42,9 +42,19 @@ def entry_of(text: str, port: int = HAD_PORT) -> Address:
     if values.is_literal(text) and ":" in text:
         text = f"[{text}]"
     try:
-        return values.address(text if ":" in text.rpartition("]")[2] else f"{text}:{port}")
+        return values.address(text if has_port(text) else f"{text}:{port}")
     except Refused as refused:
         raise SetupError(f"{refused}; {refused.remedy}") from refused
+
+
+def has_port(text: str) -> bool:
+    return ":" in text.rpartition("]")[2] and not values.is_literal(text)
+
+
+def replication_port(port: int) -> int:
+    """Return the port of the replication daemon beside a HAD: 51451 becomes 41451."""
+    below = HAD_PORT - REPLICATION_PORT
+    return port - below if port > 2 * below else port + 1
 
 
 def with_port(entry: Address, port: int) -> str:

@@ -3,6 +3,7 @@
 from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
+from hadelect.core.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign
 from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.layout import Layout
@@ -10,27 +11,43 @@ from hadelect.setup.parcel import Purpose
 from hadelect.setup.running import Running
 
 START = "systemctl enable --now"
-ASK = Step("Ask the pool:", ("hadelect status",))
-START_WITNESS = Step("On every witness:", (f"{START} hadelect-had",))
-DRILL = Step("Once, on any member, prove the pool (in a script, add --yes):", ("hadelect drill",))
-RESTART = Step(
-    "This member runs. Restart on one machine at a time, the leader last:",
-    # HAD stops first, because a leader needs its replication daemon for the last copy.
-    (
-        "systemctl stop hadelect-had",
-        "systemctl try-restart hadelect-replication",
-        "systemctl start hadelect-had",
-    ),
-)
 SWITCH_REPLICATION = Step(
     "This pool runs, and the new files switch replication on or off. A restart alone may start the"
     ' scheduler on an old state. Follow "Setting it up" in docs/admin/replication.md.'
 )
-END_REPLICATION = Step(
-    "Nothing is replicated any more. Copy the last leader's state to where all members will read"
-    " it. Then, on every member:",
-    ("systemctl disable hadelect-replication",),
-)
+
+
+def ask() -> Step:
+    return Step("Ask the pool:", (f"{HADELECT} status",))
+
+
+def _start_witness() -> Step:
+    return Step("On every witness:", (f"{START} {HAD_UNIT}",))
+
+
+def _drill() -> Step:
+    text = "Once, on any member, prove the pool (in a script, add --yes):"
+    return Step(text, (f"{HADELECT} drill",))
+
+
+def _restart() -> Step:
+    """HAD stops first, because a leader needs its replication daemon for the last copy."""
+    return Step(
+        "This member runs. Restart on one machine at a time, the leader last:",
+        (
+            f"systemctl stop {HAD_UNIT}",
+            f"systemctl try-restart {REPLICATION_UNIT}",
+            f"systemctl start {HAD_UNIT}",
+        ),
+    )
+
+
+def _end_replication() -> Step:
+    return Step(
+        "Nothing is replicated any more. Copy the last leader's state to where all members will"
+        " read it. Then, on every member:",
+        (f"systemctl disable {REPLICATION_UNIT}",),
+    )
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
@@ -58,44 +75,45 @@ def stop(running: Running) -> list[Step]:
         f"{conflicting[0].name} {conflicting[0].conflict}. If it goes on beside a member with the"
         f" new files, two schedulers may run. {where}:"
     )
-    return [Step(text, ("systemctl stop hadelect-had", "systemctl stop hadelect-replication"))]
+    return [Step(text, (f"systemctl stop {HAD_UNIT}", f"systemctl stop {REPLICATION_UNIT}"))]
 
 
 def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
     """Return how the new files come into force on a machine whose member runs."""
     is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
     if not running.conflicting:
-        restart = [RESTART] if is_changed else []
+        restart = [_restart()] if is_changed else []
         return [SWITCH_REPLICATION] if is_switched else restart
     steps = []
     if pool.replicates and not any(daemon.replicates for daemon in running.daemons):
         steps += [] if me in pool.witnesses else [_adoption(me, pool)]
     elif is_switched:
-        steps += [*_mounts(pool), END_REPLICATION]
+        steps += [*_mounts(pool), _end_replication()]
     text = "Only when all of them have stopped and have their new files, on every member:"
     steps += [Step(text, _start(pool))]
-    steps += [START_WITNESS] if pool.witnesses else []
-    steps += [RESTART] if is_changed and running.here not in running.conflicting else []
-    return [*steps, ASK]
+    steps += [_start_witness()] if pool.witnesses else []
+    steps += [_restart()] if is_changed and running.here not in running.conflicting else []
+    return [*steps, ask()]
 
 
 def _start(pool: Pool) -> tuple[str, ...]:
-    return (f"{START} {'hadelect-replication ' * pool.replicates}hadelect-had",)
+    replication = f"{REPLICATION_UNIT} " if pool.replicates else ""
+    return (f"{START} {replication}{HAD_UNIT}",)
 
 
 def of_witness(me: Address, purpose: Purpose) -> list[Step]:
-    return [START_WITNESS, *_joining(purpose, f"{me.name} --witness")]
+    return [_start_witness(), *_joining(purpose, f"{me.name} --witness")]
 
 
 def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
     steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
     start = _start(pool)
     if purpose is not Purpose.FOUNDER:
-        return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), DRILL]
+        return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), _drill()]
     steps += [_adoption(me, pool)] if pool.replicates else []
     steps += [Step("Only then, on every member:", start)]
-    steps += [START_WITNESS] if pool.witnesses else []
-    return [*steps, DRILL]
+    steps += [_start_witness()] if pool.witnesses else []
+    return [*steps, _drill()]
 
 
 def _mounts(pool: Pool) -> list[Step]:
@@ -108,10 +126,10 @@ def _adoption(me: Address, pool: Pool) -> Step:
     where = "On the member where the scheduler ran last, if it ever ran,"
     if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
         where = f"On {me.host}, where the scheduler runs now,"
-    adopt = (f"{START} hadelect-replication", "hadelect state adopt --reason migration")
+    adopt = (f"{START} {REPLICATION_UNIT}", f"{HADELECT} state adopt --reason migration")
     return Step(f"{where} make its files the pool's state once it has stopped:", adopt)
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:
-    add = Step("On a member of the pool:", (f"hadelect member add {arguments}",))
+    add = Step("On a member of the pool:", (f"{HADELECT} member add {arguments}",))
     return [add] if purpose is Purpose.NEWCOMER else []

@@ -14,7 +14,8 @@ from hadelect.config.schema import VARIABLES, Variable
 MANUAL = "The manual is in /usr/share/doc/hadelect, examples are in /usr/share/hadelect."
 LANGUAGE = """/etc/hadelect/hadelect.conf is written in HTCondor's configuration language: a line is
 NAME = value, $(NAME) is the value of another variable, and # begins a comment. `hadelect check
-config` reports every mistake. <X> stands for the value of HAD_CONTROLLEE."""
+config` reports every mistake. <X> stands for the value of HAD_CONTROLLEE. A pool with a name has
+its file in /etc/hadelect/pools/NAME."""
 
 
 def text(words: str) -> str:
@@ -58,7 +59,7 @@ def commands(group: click.Group, outer: click.Context) -> Iterator[str]:
 
 def command_page() -> Iterator[str]:
     yield head("hadelect", 1, "keep exactly one scheduler running on a few head nodes")
-    yield ".SH SYNOPSIS\n.B hadelect\nCOMMAND [OPTIONS]\n.SH DESCRIPTION"
+    yield ".SH SYNOPSIS\n.B hadelect\n[\\-\\-pool\\-name NAME] COMMAND [OPTIONS]\n.SH DESCRIPTION"
     yield from paragraphs(cli.help)
     yield ".SH COMMANDS"
     yield from commands(cli, click.Context(cli, info_name="hadelect"))

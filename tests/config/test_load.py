@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import parser, schema
+from hadelect.config import places, schema
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_monitor, load_pool
 from hadelect.config.model import Address, TlsSpec
@@ -261,7 +261,7 @@ def test_member_is_named_outright(good: Path) -> None:
 
 def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Without any configuration the error names the file that is looked for."""
-    monkeypatch.setattr(parser, "DEFAULT_PATH", tmp_path / "hadelect.conf")
+    monkeypatch.setattr(places, "DEFAULT_PATH", tmp_path / "hadelect.conf")
     with pytest.raises(ConfigError, match="hadelect.conf: does not exist; write it, or name"):
         load(None, [], {})
     (tmp_path / "config.d").mkdir()

@@ -25,12 +25,14 @@ def test_damaged_times_count_as_never(tmp_path: Path, text: str) -> None:
     assert Proofs(tmp_path).passed == {}
 
 
-def test_a_file_to_carry(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("sample", "name"), [("carry-1.json", ""), ("carry-2.json", "schedd")])
+def test_a_file_to_carry(tmp_path: Path, sample: str, name: str) -> None:
     """The sample has no key: it gets a new one."""
     identity = Authority.new("pool").issue(["cm2"])
-    body = json.loads((HERE / "carry-1.json").read_text())
+    body = json.loads((HERE / sample).read_text())
     body |= {name: getattr(identity, name).decode() for name in ("cert", "key", "ca")}
     (tmp_path / "cm2.json").write_text(json.dumps(body))
     parcel = read_parcel(tmp_path / "cm2.json")
     assert (parcel.host, parcel.purpose, parcel.identity) == ("cm2", Purpose.FOUNDER, identity)
+    assert parcel.pool_name == name
     assert json.loads(parcel.packed()) == body

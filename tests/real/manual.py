@@ -42,8 +42,10 @@ def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machi
     """`others`: by their hosts. Returns the commands that each machine printed as next steps."""
     printed = {first: first.sh(command)}
     force = " --force" * ("--force" in command)
+    named = re.search(r"--pool-name[ =](\S+)", command)
+    home = f"/etc/hadelect/pools/{named[1]}" if named else "/etc/hadelect"
     for host, machine in others.items():
-        first.sh(f"mv /etc/hadelect/carry/{host}.json /shared/")
+        first.sh(f"mv {home}/carry/{host}.json /shared/")
         printed[machine] = machine.sh(f"hadelect init --from /shared/{host}.json{force}")
     for text in printed.values():
         print(text)

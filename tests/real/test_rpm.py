@@ -22,6 +22,8 @@ hadelect init --scheduler '/bin/sleep 9876' --members 127.0.0.1,10.77.0.2 --witn
 hadelect demo --for 5
 rpm --upgrade --nodeps --force /run/hadelect-*.rpm
 hadelect certs
+hadelect --pool-name b init --scheduler '/bin/sleep 9877' --members 127.0.0.1,10.77.0.2 | grep had@b
+test -e /usr/lib/systemd/system/hadelect-had@.service
 test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect-had.service
 rpm --erase hadelect
 test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadelect.conf

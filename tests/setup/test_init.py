@@ -188,7 +188,9 @@ def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_
         (lambda _: "[]", "damaged"),
         (lambda text: json.dumps(json.loads(text) | {"host": "10.77.0.2"}), "damaged"),
         (lambda text: json.dumps(json.loads(text) | {"conf": None}), "damaged"),
-        (lambda text: json.dumps(json.loads(text) | {"format": 2}), "newer release"),
+        (lambda text: json.dumps(json.loads(text) | {"format": 3}), "newer release"),
+        (lambda text: json.dumps(json.loads(text) | {"format": 2}), "damaged"),
+        (lambda text: json.dumps(json.loads(text) | {"format": 2, "pool_name": "../x"}), "damaged"),
     ],
 )
 def test_a_damaged_one_is_refused(machine: Machine, parcel: Path, change, said):

@@ -1,0 +1,123 @@
+"""--pool-name: which of this machine's pools a command is for.
+
+1. The option counts first, then $HADELECT_POOL_NAME. Without both, a configuration file in the
+   directory of a named pool gives that name.
+2. The name is put into the environment, where the daemons and the hooks find it.
+3. Without a name nothing more is imported: `hadelect had` does not wait for it.
+"""
+
+import os
+from pathlib import Path
+
+import click
+
+from hadelect.cli.output import Exit, Failure
+
+OPTION, VARIABLE, CONFIG = "--pool-name", "HADELECT_POOL_NAME", "HADELECT_CONFIG"
+TYPED = "hadelect.pool_name"  # The key in click's `meta`.
+
+
+def pool_option() -> click.Option:
+    return click.Option(
+        [OPTION],
+        metavar="NAME",
+        expose_value=False,
+        callback=_on_option,
+        shell_complete=_complete,
+        help=f"One of several pools on this machine.  [default: ${VARIABLE}, else none]",
+    )
+
+
+def add_pool_option(command: click.Command) -> None:
+    """Give the option to this command, and to all commands below it."""
+    if not any(OPTION in parameter.opts for parameter in command.params):
+        command.params.append(pool_option())
+    for below in command.commands.values() if isinstance(command, click.Group) else ():
+        add_pool_option(below)
+
+
+def after_pool_option(args: list[str]) -> int:
+    """Return how many of the first words belong to the option."""
+    return 2 if args[:1] == [OPTION] else int(bool(args) and args[0].startswith(f"{OPTION}="))
+
+
+def follow_config(config: str | None) -> None:
+    """Take the name from the path of the configuration, unless a pool was named."""
+    context, path = click.get_current_context(), config or os.environ.get(CONFIG)
+    if path and _named(context) is None:
+        from hadelect.config.places import name_in  # noqa: PLC0415 - See rule 3.
+
+        if name := name_in(Path(path)):
+            _select(context, name)
+
+
+def follow_file(path: str, name: str) -> None:
+    """Take the name from a carried file. Raises Failure (1) if another pool was named."""
+    from hadelect.core.pool_name import in_words  # noqa: PLC0415 - See rule 3.
+
+    context = click.get_current_context()
+    if (named := _named(context)) is not None and named != name:
+        raise Failure(
+            f"{path} is for {in_words(name)}, not for {in_words(named)}; bring the right file, or"
+            f" leave out {OPTION} and ${VARIABLE}\nnothing was written",
+            Exit.REFUSED,
+        )
+    _switch_to(context, name)
+
+
+def _named(context: click.Context) -> str | None:
+    named: str | None = context.meta.get(TYPED, os.environ.get(VARIABLE) or None)
+    return named
+
+
+def _on_option(context: click.Context, _: click.Parameter, name: str | None) -> None:
+    if context.resilient_parsing:  # A shell asks for completions.
+        return
+    if name is not None:
+        if context.meta.setdefault(TYPED, name) != name:
+            raise click.UsageError(f"{OPTION} names two pools; name one", context)
+        try:
+            _switch_to(context, name)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from error
+    elif context.parent is None and os.environ.get(VARIABLE):
+        try:
+            _select(context, os.environ[VARIABLE])
+        except ValueError as error:  # With this exit code, systemd does not try again.
+            raise Failure(f"${VARIABLE}: {error}", Exit.CONFIG) from error
+
+
+def _switch_to(context: click.Context, name: str) -> None:
+    """$HADELECT_CONFIG belongs to the pool that the environment names, and to no other one."""
+    is_another = name != os.environ.get(VARIABLE, "")
+    _select(context, name)
+    if is_another:
+        _set(context, CONFIG, None)
+
+
+def _select(context: click.Context, name: str) -> None:
+    """Raises ValueError."""
+    from hadelect.core import pool_name  # noqa: PLC0415 - See rule 3.
+
+    before = pool_name.chosen()
+    pool_name.choose(name)
+    context.find_root().call_on_close(lambda: pool_name.choose(before))
+    _set(context, VARIABLE, name or None)
+
+
+def _set(context: click.Context, variable: str, value: str | None) -> None:
+    """Change the environment until the command has ended. None removes the variable."""
+
+    def put(text: str | None) -> None:
+        os.environ.pop(variable, None)
+        os.environ.update({} if text is None else {variable: text})
+
+    before = os.environ.get(variable)
+    context.find_root().call_on_close(lambda: put(before))
+    put(value)
+
+
+def _complete(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
+    from hadelect.config.places import pool_names  # noqa: PLC0415 - See rule 3.
+
+    return [name for name in pool_names() if name.startswith(begun)]

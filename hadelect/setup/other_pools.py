@@ -1,0 +1,183 @@
+"""Keeps a pool away from the ports, paths and addresses of the other pools on its machine.
+
+Only their configurations are read, so a pool counts whether it runs or not.
+"""
+
+import itertools
+import os
+import socket
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config import own_entry, parser, places, replication
+from hadelect.config.errors import ConfigError, Refused, Unresolved
+from hadelect.config.model import Address
+from hadelect.config.schema import builtins
+from hadelect.config.service_address import Ip, service_address_of
+from hadelect.config.values import Settings
+from hadelect.core import pool_name
+from hadelect.core.pool_name import HADELECT
+from hadelect.schedulers.recipe import SetupError
+from hadelect.setup.pool import HAD_PORT, HTTP_PORT, replication_port
+
+OFFSETS = 39  # The ports of a named pool lie at most this far above the usual ones.
+HTTP = ("HAD_HTTP_ADDRESS", "REPLICATION_HTTP_ADDRESS")
+PATHS = ("HAD_STATE_DIR", "HAD_CONTROL_SOCKET", "HAD_MONITOR_STATE", "HAD_LOG", "REPLICATION_LOG")
+# How `init` is told to use something else, where that is not `--set NAME=VALUE`.
+OPTIONS = {
+    "HAD_LIST": "--members HOST:PORT,…",
+    "HAD_WITNESS_LIST": "--witness HOST:PORT",
+    "REPLICATION_LIST": "--members HOST:PORT,…",
+    "STATE_FILE": "--state",
+    "HAD_LOCK_FILE": "--lock-file",
+    "HAD_SERVICE_ADDRESS": "--address",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A port, a path or an address that a pool's configuration uses on this machine."""
+
+    pool: str
+    variable: str
+    what: int | Path | Ip
+
+    def __str__(self) -> str:
+        return f"port {self.what}" if isinstance(self.what, int) else str(self.what)
+
+    def meets(self, other: "Claim") -> bool:
+        ours, theirs = self.what, other.what
+        if isinstance(ours, Path) and isinstance(theirs, Path):
+            return ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
+        return ours == theirs
+
+
+def require_apart(settings: Settings, root: Path) -> None:
+    """Refuse a configuration that uses what another pool has. Raises SetupError."""
+    others = _claims_of_others(root)
+    claims = list(_claims_in(pool_name.chosen(), settings)) if others else []
+    met: dict[str, str] = {}
+    for ours, theirs in itertools.product(claims, others):
+        if ours.meets(theirs):
+            option = OPTIONS.get(ours.variable, f"--set {ours.variable}=…")
+            met.setdefault(
+                ours.variable,
+                f"{ours.variable}: {ours} is not free, because {pool_name.in_words(theirs.pool)}"
+                f" has {theirs} as its {theirs.variable} ({places.conf_of(theirs.pool, root)});"
+                f" choose another with {option}",
+            )
+    if met:
+        again = f"give the new options to `{HADELECT} init` on this pool's first machine"
+        raise SetupError("\n".join([*met.values(), again]))
+
+
+def _claims_of_others(root: Path) -> list[Claim]:
+    """Raises SetupError."""
+    names = [name for name in ("", *places.pool_names(root)) if name != pool_name.chosen()]
+    return [claim for name in names for claim in _claims_of(name, root)]
+
+
+def _claims_of(name: str, root: Path) -> list[Claim]:
+    """A faulty value counts as its default. Raises SetupError if a file cannot be read."""
+    host, conf = own_entry.this_host(), places.conf_of(name, root)
+    known = builtins(host.name, host.addresses, name)
+    try:
+        settings = Settings(parser.read_installed(conf, known))
+    except ConfigError as error:
+        raise SetupError(
+            f"it is not known what {pool_name.in_words(name)} uses: {error.lines[0]}"
+        ) from error
+    return list(_claims_in(name, settings)) if settings.is_set("HAD_LIST") else []
+
+
+def _claims_in(name: str, settings: Settings) -> Iterator[Claim]:
+    """A witness has none of the scheduler's files, and a client has no ports."""
+    members = _local(settings, settings.members("HAD_LIST"))
+    witnesses = _local(settings, settings.members("HAD_WITNESS_LIST"))
+    daemons = replication.daemons_of(settings)
+    pairs = zip(settings.members("HAD_LIST"), daemons, strict=False)
+    ports = [("HAD_LIST", entry.port) for entry in members]
+    ports += [("HAD_WITNESS_LIST", entry.port) for entry in witnesses]
+    ports += [("REPLICATION_LIST", daemon.port) for member, daemon in pairs if member in members]
+    if members or witnesses:
+        ports += [(one, address[1]) for one in HTTP if (address := settings.http(one))]
+    yield from (Claim(name, variable, port) for variable, port in ports if port)
+    paths = [(variable, settings.path(variable)) for variable in (*PATHS, "HAD_LOCK_FILE")]
+    if members and (daemons or settings.is_set("STATE_FILE")):
+        paths += [("STATE_FILE", path) for path in settings.paths("STATE_FILE")]
+    for variable, path in paths:
+        if path and not path.is_relative_to("/dev"):  # Every pool may log to /dev/null.
+            yield Claim(name, variable, Path(os.path.realpath(path)))
+    if service := service_address_of(settings):
+        yield Claim(name, "HAD_SERVICE_ADDRESS", service.interface.ip)
+
+
+def _local(settings: Settings, entries: Sequence[Address]) -> list[Address]:
+    """Return the entries that are this machine's, or that may be as long as a name is unknown."""
+    if named := settings.text("HAD_MEMBER").strip("<>").lower():
+        return [entry for entry in entries if entry.name.lower() == named]
+    host, found = own_entry.this_host(), []
+    for entry in entries:
+        try:
+            found.append(own_entry.find((entry,), None, host))
+        except Unresolved:
+            found.append(entry)
+        except Refused:
+            continue
+    return found
+
+
+# --- The ports of a named pool ---
+
+
+@dataclass(frozen=True, slots=True)
+class Ports:
+    had: int  # The replication daemon's port follows from this one.
+    http: int
+
+
+def ports_for(root: Path, asked: int | None) -> Ports:
+    """Choose the ports of a named pool. `asked` is a member's port, if one was typed.
+
+    A pool keeps the ports that it has. A new one first tries those that follow from its name. So
+    an `init` on a reinstalled head knocks where its pool runs, and does not found a second one.
+    Raises SetupError.
+    """
+    name = pool_name.chosen()
+    taken = {claim.what for claim in _claims_of_others(root)}
+    kept = {one.variable: one.what for one in _claims_of(name, root) if isinstance(one.what, int)}
+
+    def is_free(port: int) -> bool:
+        return port not in taken and (port in kept.values() or _is_unused(port))
+
+    first = zlib.crc32(name.encode())
+    offsets = [1 + (first + step) % OFFSETS for step in range(OFFSETS)]
+    ports = [*filter(None, [kept.get("HAD_LIST")]), *(HAD_PORT + one for one in offsets)]
+    had = asked or next(
+        (one for one in ports if is_free(one) and is_free(replication_port(one))), 0
+    )
+    offsets.sort(key=lambda offset: HAD_PORT + offset != had)
+    ports = [HTTP_PORT + offset for offset in offsets]
+    if had == kept.get("HAD_LIST") and "HAD_HTTP_ADDRESS" in kept:
+        ports.insert(0, kept["HAD_HTTP_ADDRESS"])
+    http = next(filter(is_free, ports), 0)
+    if not had or not http:
+        raise SetupError(
+            f"the {OFFSETS} ports above {HTTP_PORT if had else HAD_PORT} are all in use; free one"
+        )
+    return Ports(had, http)
+
+
+def _is_unused(port: int) -> bool:
+    """Return whether no program of this machine has this port, for TCP or for UDP."""
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+        with socket.socket(socket.AF_INET, kind) as trial:
+            # A TCP connection that has just ended does not count.
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            try:
+                trial.bind(("", port))
+            except OSError:
+                return False
+    return True

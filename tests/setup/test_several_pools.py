@@ -1,0 +1,209 @@
+"""`hadelect init` and `certs` for a pool with a name, beside other pools."""
+
+import json
+import re
+import socket
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.load import load_pool
+from hadelect.config.model import PoolView
+from hadelect.schedulers.recipe import deploy
+from hadelect.setup.layout import drop_ins
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+
+POOL = (*PROGRAM, *MEMBERS, *WITNESS)
+B = ("--pool-name", "b")
+
+
+@pytest.fixture(autouse=True)
+def state_dirs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The check at the end of `init` leaves this machine's /var/lib alone."""
+    monkeypatch.setenv("_HADELECT_HAD_STATE_DIR", str(tmp_path / "had"))
+
+
+def conf(machine: Machine, name: str) -> Path:
+    return machine.etc / "pools" / name / "hadelect.conf"
+
+
+def pool(machine: Machine, name: str) -> PoolView:
+    return load_pool(conf(machine, name))
+
+
+def ports(view: PoolView) -> set[int]:
+    entries = (*view.members, *view.witnesses, *view.replication)
+    return {view.http_address[1], *(entry.port for entry in entries)}
+
+
+def test_a_second_pool_leaves_the_first_as_it_is(machine: Machine, tmp_path: Path):
+    machine.init(*POOL, "--state", tmp_path / "a")
+    before = machine.files()
+    assert not [path for path in before if "@" in path.name]
+    printed = machine.init(*B, *POOL, "--state", tmp_path / "b").stdout
+    assert before.items() <= machine.files().items()
+    for path in machine.files().keys() - before.keys():
+        assert path.is_relative_to(machine.etc / "pools/b") or "@." in path.name
+    second = pool(machine, "b")
+    assert (second.pool, len(ports(second))) == ("b", 3)
+    assert ports(second).isdisjoint(ports(load_pool(machine.conf)))
+    assert f"ports: {second.members[0].port} (TCP and UDP) for HAD" in printed
+    assert second.tls.ca.read_bytes() != (machine.etc / "tls/ca.pem").read_bytes()
+
+
+def test_every_step_names_the_pool(machine: Machine, tmp_path: Path):
+    steps = machine.report(*B, *POOL, "--state", tmp_path / "b")["steps"]
+    commands = "\n".join(one for step in steps for one in step["commands"])
+    assert "systemctl enable --now hadelect-replication@b hadelect-had@b" in commands
+    assert not re.findall(
+        r"hadelect (?!--pool-name b )|hadelect-(?:had|replication)\b(?!@b)", commands
+    )
+
+
+def test_a_second_run_keeps_the_ports_that_the_pool_uses(machine: Machine):
+    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001", *WITNESS)
+    assert pool(machine, "b").witnesses[0].port == 20001
+    with socket.socket(type=socket.SOCK_DGRAM) as daemon:
+        daemon.bind(("127.0.0.1", pool(machine, "b").http_address[1]))
+        assert not machine.report(*B, *POOL)["changed"]
+
+
+def test_it_avoids_the_ports_of_pools_and_of_programs(machine: Machine, tmp_path: Path):
+    """On an empty machine, a name always gets the same ports."""
+    empty = Machine(tmp_path / "empty")
+    empty.init(*B, *POOL)
+    usual = pool(empty, "b")
+    members = ",".join(entry.name for entry in usual.members)
+    machine.init("--pool-name", "a", *PROGRAM, "--members", members)
+    machine.init(*B, *POOL)
+    assert ports(pool(machine, "b")).isdisjoint(ports(pool(machine, "a")))
+    busy = Machine(tmp_path / "busy")
+    with socket.socket(type=socket.SOCK_DGRAM) as program:
+        program.bind(("127.0.0.1", usual.members[0].port))
+        busy.init(*B, *POOL)
+    assert pool(busy, "b").members != usual.members
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        (("--members", "127.0.0.1:51450,10.77.0.2:51450"), "HAD_LIST: port 51450"),
+        (("--members", "127.0.0.1:41450,10.77.0.2:41450"), "41450 as its REPLICATION_LIST"),
+        (("--set", "HAD_HTTP_ADDRESS=:9460"), "HAD_HTTP_ADDRESS: port 9460"),
+        (("--set", "HAD_STATE_DIR=/var/lib/hadelect"), "/var/lib/hadelect as its HAD_STATE_DIR"),
+        (("--state", "{home}/a/jobs"), "as its STATE_FILE"),
+        (("--state", "{home}/a/jobs/below"), "as its STATE_FILE"),
+        (("--state", "{home}/a"), "as its STATE_FILE"),
+        (("--state", "{home}/link/jobs"), "as its STATE_FILE"),
+        (("--lock-file", "{home}/lock"), "as its HAD_LOCK_FILE"),
+        (("--address", "10.77.0.100/16"), "choose another with --address"),
+    ],
+)
+def test_what_another_pool_has_is_refused(machine: Machine, tmp_path: Path, options, said):
+    """That pool does not run, and has some of its lines in config.d."""
+    (tmp_path / "link").symlink_to(tmp_path / "a")
+    machine.init(*POOL, "--state", tmp_path / "a/jobs", "--lock-file", tmp_path / "lock")
+    (machine.etc / "config.d").mkdir()
+    (machine.etc / "config.d/more.conf").write_text("HAD_SERVICE_ADDRESS = 10.77.0.100/24\n")
+    before, options = machine.files(), [word.format(home=tmp_path) for word in options]
+    refusal = machine.init(*B, *POOL, *options, "--force", code=1).stderr
+    assert said in refusal
+    assert "the pool without a name has" in refusal
+    assert machine.files() == before
+
+
+def test_the_pool_without_a_name_is_refused_too(machine: Machine):
+    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:51450,10.77.0.2:51450")
+    assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
+
+
+def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine):
+    machine.etc.mkdir(parents=True)
+    machine.conf.write_text("HAD_LIST = 10.77.0.8:20001, 10.77.0.9:20001\n")
+    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001")
+
+
+def test_of_a_pool_that_cannot_be_read_nothing_is_presumed(machine: Machine):
+    machine.etc.mkdir(parents=True)
+    machine.conf.symlink_to("gone")
+    assert "it is not known what the pool without" in machine.init(*B, *POOL, code=1).stderr
+
+
+def test_two_pools_in_one_shared_directory_have_two_locks(machine: Machine, tmp_path: Path):
+    shared = (*PROGRAM, *MEMBERS, "--state-is", "shared", "--state")
+    machine.init(*shared, tmp_path / "a.log")
+    machine.init(*B, *shared, tmp_path / "b.log")
+    assert pool(machine, "b").lock_file == tmp_path / "hadelect-b.lock"
+
+
+# -- the file that is carried --------------------------------------------------------------------
+
+
+@pytest.fixture
+def parcel(machine: Machine) -> Path:
+    """Of the pool b, for this machine."""
+    machine.init(*B, *POOL)
+    printed = machine.run("certs", "issue", "127.0.0.1", "--config", conf(machine, "b")).stdout
+    assert "'hadelect --pool-name b init --from 127.0.0.1.json" in printed
+    return machine.etc / "pools/b/carry/127.0.0.1.json"
+
+
+def test_the_carried_file_knows_the_name(machine: Machine, parcel: Path, tmp_path: Path):
+    other = Machine(tmp_path / "other")
+    assert "hadelect-had@b" in other.init("--from", parcel).stdout
+    assert conf(other, "b").read_text() == conf(machine, "b").read_text()
+    assert not other.conf.exists()
+    other.run("certs", "install", parcel, "--config", conf(other, "b"))
+
+
+@pytest.mark.parametrize("name", ["a", ""])
+def test_it_is_not_installed_under_another_name(parcel: Path, tmp_path: Path, name: str):
+    other = Machine(tmp_path / "other")
+    refusal = other.init("--pool-name", name, "--from", parcel, code=1).stderr
+    assert "is for the pool b" in refusal
+    assert not other.root.exists()
+
+
+def test_a_later_machine_refuses_what_its_own_pools_have(machine: Machine, parcel, tmp_path):
+    other, members = Machine(tmp_path / "other"), pool(machine, "b").members
+    other.init(*PROGRAM, "--members", ",".join(entry.name for entry in members))
+    refusal = other.init("--from", parcel, code=1).stderr
+    assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
+
+
+def test_earlier_releases_refuse_only_the_file_of_a_named_pool(machine: Machine, parcel: Path):
+    machine.init(*POOL)
+    files = (machine.etc / "carry/10.77.0.2.json", parcel)
+    assert [json.loads(path.read_text())["format"] for path in files] == [1, 2]
+
+
+# -- units ---------------------------------------------------------------------------------------
+
+
+def settings(path: Path) -> list[str]:
+    return re.findall(r"^[^#\n].*", path.read_text(), re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    "name", ["had.service", "replication.service", "monitor.service", "monitor.timer"]
+)
+def test_a_template_has_the_settings_of_its_plain_unit(name: str):
+    plain = "\n".join(settings(deploy() / f"systemd/hadelect-{name}"))
+    for old, new in (
+        ("Description=hadelect", "Description=hadelect, pool %i"),
+        ("[Service]", "[Service]\nEnvironment=HADELECT_POOL_NAME=%i"),
+        ("StateDirectory=hadelect", "StateDirectory=hadelect-pools/%i"),
+        ("hadelect-had.", "hadelect-had@%i."),
+    ):
+        plain = plain.replace(old, new)
+    template = deploy() / f"systemd/hadelect-{name.replace('.', '@.')}"
+    assert settings(template) == plain.splitlines()
+
+
+@pytest.mark.usefixtures("named_pool")
+@pytest.mark.parametrize("replicates", [True, False])
+def test_the_drop_in_belongs_to_the_instance(replicates: bool):
+    (file,) = drop_ins(Path("/units"), "slurm", replicates=replicates)
+    assert file.path == Path("/units/hadelect-had@b.service.d/slurm.conf")
+    wanted = "munge.service" + " hadelect-replication@b.service" * replicates
+    assert f"\nWants={wanted}\nAfter={wanted}\n" in file.content.decode()
