@@ -1,0 +1,183 @@
+"""What can happen to two head nodes that run both the negotiator and a schedd.
+
+Each fault gets the schedd's leader and standby, and removes itself. Two judges watch, one for each.
+"""
+
+import contextlib
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.e2e.lab import until
+from tests.real import get_htcondor, manual
+from tests.real.faults import Faults, is_degraded, takes_over
+from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd
+from tests.real.judge import Judge, Outage
+from tests.real.machines import Machine, Site, on_all, power_cut
+
+REPLICATED = "--members cm1,cm2 --witness login --address 10.0.0.100/24"
+FAULTS = Faults()
+fault = FAULTS.fault
+
+
+class Judges(Judge):
+    """The schedd's judge. It has the negotiator's judge give a verdict on every fault, too."""
+
+    def __init__(self, schedd: Schedd, negotiator: Negotiator) -> None:
+        super().__init__(schedd, runs_jobs=True)
+        self.matches = Judge(negotiator)
+        self.without_match = 0.0  # The longest time between two of its jobs, in the last fault.
+
+    @contextlib.contextmanager
+    def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
+        waits: list[Outage] = []
+        with self.matches.fault(waits, may_lose=False), super().fault(outages, may_lose=may_lose):
+            yield
+        self.without_match = waits[0].unserved
+        print(f"         {self.without_match:.1f} s between two matched jobs")
+
+    def negotiators(self) -> tuple[Machine, Machine]:
+        """Return the negotiator's leader and standby."""
+        controllers = self.matches.cluster.controllers
+        return controllers.leader(), controllers.standbys()[0]
+
+
+@contextlib.contextmanager
+def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
+    site = Site(home, root, get_htcondor.NAMES)
+    negotiator, schedd = Negotiator(site), Schedd(site)
+    with site.running():
+        get_htcondor.start(site.machines)
+        manual.install(site.machines, package)
+        negotiator.add_central_manager()
+        schedd.set_up(REPLICATED)
+        judge = Judges(schedd, negotiator)
+        with judge.watching(), judge.matches.watching():
+            judge.serves()
+            judge.matches.serves(2)
+            yield judge
+
+
+def is_replaced(machine: Machine, program: str, signal: str) -> None:
+    pids = set(machine.pids_of(program))
+    machine.sh(f"pkill -{signal} -x {program[:15]}")
+    until(lambda: not pids & set(machine.pids_of(program)), 75, lambda: "it is not restarted")
+
+
+# --- Machines ---
+
+
+def both_lead_on(judge: Judges, leader: Machine) -> None:
+    if judge.negotiators()[0] is not leader:
+        leader.sh("hadelect handover")
+        judge.matches.serves(2)
+
+
+@fault(may_lose=True)
+def power_loss(judge, leader, standby):
+    both_lead_on(judge, leader)
+    leader.power_off()
+    takes_over(judge, standby)
+    judge.matches.serves(2)
+    leader.boot()
+
+
+@fault(may_lose=True, within=90)
+def power_loss_of_both(judge, leader, standby):
+    power_cut([leader, standby])
+    leader.boot()
+    standby.boot()
+
+
+@fault(may_lose=True)
+def cut_cable(judge, leader, standby):
+    both_lead_on(judge, leader)
+    leader.cut()
+    takes_over(judge, standby)
+    judge.matches.serves(2)
+    leader.mend()
+
+
+@fault()
+def reboot(judge, leader, standby):
+    both_lead_on(judge, leader)
+    leader.reboot()
+
+
+# --- The schedd ---
+
+
+@fault()
+def schedd_crashes(judge, leader, standby):
+    is_replaced(leader, "condor_schedd", "KILL")
+
+
+@fault(within=60)
+def schedd_is_stopped(judge, leader, standby):
+    is_replaced(leader, "condor_schedd", "STOP")
+
+
+@fault()
+def handover_of_the_schedd(judge, leader, standby):
+    leader.sh(f"{SCHEDD} handover")
+
+
+@fault()
+def restart_of_the_schedd(judge, leader, standby):
+    leader.sh(f"{SCHEDD} restart")
+
+
+@fault()
+def standby_would_remove_jobs(judge, leader, standby):
+    standby.write(f"{CONFIG}/70-old.config", "SYSTEM_PERIODIC_REMOVE = JobStatus == 5\n")
+    assert "SYSTEM_PERIODIC_* differs" in leader.sh(f"{SCHEDD} handover", code=1)
+    standby.sh(f"rm {CONFIG}/70-old.config; sync")
+
+
+# --- The negotiator ---
+
+
+@fault()
+def negotiator_crashes(judge, leader, standby):
+    is_replaced(judge.negotiators()[0], "condor_negotiator", "KILL")
+
+
+@fault()
+def negotiator_is_stopped(judge, leader, standby):
+    is_replaced(judge.negotiators()[0], "condor_negotiator", "STOP")
+
+
+@fault()
+def handover_of_the_negotiator(judge, leader, standby):
+    leader.sh("hadelect handover")
+
+
+@fault()
+def standby_lacks_a_group(judge, leader, standby):
+    leader, standby = judge.negotiators()
+    leader.write(f"{CONFIG}/70-groups.config", "GROUP_NAMES = physics\n")
+    assert "GROUP_* differs" in leader.sh("hadelect handover", code=1)
+    leader.sh(f"rm {CONFIG}/70-groups.config; sync")
+
+
+@fault()
+def htcondor_stops_on_the_leader(judge, leader, standby):
+    leader, standby = judge.negotiators()
+    leader.sh("systemctl stop condor")
+    takes_over(judge.matches, standby)
+    is_degraded(judge.matches, f"collector on {leader}.* does not answer")
+    leader.sh("systemctl start condor")
+
+
+@fault()
+def htcondor_is_restarted_on_the_standby(judge, leader, standby):
+    judge.negotiators()[1].sh("systemctl restart condor")
+    time.sleep(35)  # A standby that was ready looks at its collector twice a minute.
+
+
+@fault()
+def own_negotiator_is_configured(judge, leader, standby):
+    heads = [leader, standby]
+    on_all(heads, f"echo 'DAEMON_LIST = MASTER COLLECTOR NEGOTIATOR' > {CONFIG}/99-z.config")
+    is_degraded(judge.matches, "DAEMON_LIST contains NEGOTIATOR")
+    on_all(heads, f"rm {CONFIG}/99-z.config; sync")

@@ -1,0 +1,106 @@
+"""The negotiator and a schedd on the same two head nodes, from a pool as get_htcondor leaves it."""
+
+import json
+
+import pytest
+
+from tests.real.faults import is_degraded
+from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, submit
+from tests.real.htcondor_faults import FAULTS, judged_pool
+from tests.real.machines import DOMAIN
+
+USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
+NEW_KEY = """
+cd /etc/condor; cp -a passwords.d tokens.d /root/; rm passwords.d/* tokens.d/*
+echo -n 'another password' | condor_store_cred add -c -i -
+"""
+
+
+@pytest.fixture(scope="module")
+def judge(root, package, tmp_path_factory, quiet):
+    with quiet.busy(), judged_pool(tmp_path_factory.mktemp("condor"), root, package) as judge:
+        yield judge
+
+
+@pytest.fixture
+def cluster(judge):
+    """A story that fails shows the journals of these machines."""
+    return judge.cluster
+
+
+def test_userprio_shows_each_user_once_wherever_the_negotiator_runs(judge, cluster):
+    for factor in (2001, 2002):
+        leader, _ = judge.negotiators()
+        leader.sh(f"condor_userprio -setfactor bob@{DOMAIN} {factor}")
+        with judge.fault([], may_lose=False):
+            leader.sh("hadelect handover")
+        for head in cluster.heads:
+            table = f"condor_userprio -pool {head.full_name}"
+            users = f"{table} | grep -o '^[a-z]*@{DOMAIN}' | sort"
+            shown = f"[ \"$({users})\" = '{USERS}' ] && {table} | grep '^bob.* {factor}'"
+            cluster.login.wait_for(as_user("bob", shown), 60)
+    print(cluster.login.sh(as_user("bob", "condor_userprio")))
+
+
+def test_a_running_job_survives_a_handover_and_a_power_cut(judge, cluster):
+    script = "echo started >> /shared/long; until [ -e /shared/end ]; do sleep 1; done; exit 42"
+    job = cluster.login.sh(cluster.alice(submit("long", script, is_held=False))).split()[-1]
+    cluster.login.wait_for("test -e /shared/long")
+    for fault in FAULTS:
+        if fault.name in {"handover_of_the_schedd", "power_loss"}:
+            with judge.fault([], may_lose=fault.may_lose):
+                fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
+    cluster.login.sh("touch /shared/end")
+    cluster.login.wait_for(cluster.alice(f"condor_history {job} -af ExitCode | grep -x 42"))
+    assert cluster.login.sh("cat /shared/long") == "started\n"
+
+
+def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    outages = []
+    with judge.fault(outages, may_lose=True):
+        leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
+        judge.serves(4)
+        leader.power_off()
+        standby.wait_for("pgrep -x condor_schedd")
+        leader.boot()
+    lost = {job.id for job in outages[0].lost}
+    assert len(lost) >= 3
+    cluster.login.wait_for(f"{SCHEDD} lost | grep 'job {max(lost)} '", 60)
+    named = json.loads(cluster.login.sh(f"{SCHEDD} lost --format json"))["losses"][-1]["jobs"]
+    assert lost <= {job["id"] for job in named}
+    assert {(job["user"], job["directory"]) for job in named} == {("alice", "/shared/alice")}
+
+
+@pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
+def test_users_are_served_again(judge, cluster, fault):
+    outages = []
+    with judge.fault(outages, may_lose=fault.may_lose):
+        fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
+    print(f"{fault.name}: {outages[0]}")
+    assert outages[0].unserved <= fault.within
+    assert judge.without_match <= max(60, fault.within)
+
+
+def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):
+    """The witness has one, too."""
+    (standby,) = cluster.controllers.standbys()
+    cluster.controllers.machines = [cluster.controllers.leader()]  # Our watcher goes by the name.
+    standby.write(f"{CONFIG}/99-z.config", "DAEMON_LIST = $(DAEMON_LIST) SCHEDD\n")
+    standby.sh("condor_reconfig")
+    standby.wait_for("condor_q")
+    standby.sh(f"sleep 12; {SCHEDD} status; rm {CONFIG}/99-z.config; condor_reconfig")
+    standby.wait_for("! pgrep -x condor_schedd")
+    cluster.controllers.machines = cluster.heads
+
+
+def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, cluster):
+    login = cluster.login
+    cluster.node_works()
+    with judge.fault([], may_lose=False):
+        login.sh("condor_off -fast -startd")
+        login.wait_for("! condor_status -af Name | grep .")
+        login.sh("sleep 12; hadelect status")
+        login.sh(f"{NEW_KEY}\nsystemctl restart condor")
+        is_degraded(judge.matches, f"the collector refuses {login.address}")
+        login.sh("cp -a /root/passwords.d /root/tokens.d /etc/condor/; systemctl restart condor")
