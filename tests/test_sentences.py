@@ -4,6 +4,7 @@ import ast
 import importlib
 import re
 
+from hadelect.schedulers.htcondor.refusals import REFUSAL
 from tests.processes import ROOT
 
 # What other programs write, by the file that reads it.
@@ -13,6 +14,9 @@ FOREIGN = {
         "Not defined",
         r"^Not defined: (\w+)$",
     },  # condor_config_val
+    "schedulers/htcondor/tools.py": {r"^Not defined: (\w+)$"},
+    "schedulers/htcondor/schedd.py": {"Failed to connect"},  # condor_q
+    "schedulers/htcondor/refusals.py": {REFUSAL.pattern},  # The collector's log.
     "schedulers/slurm/service.py": {  # scontrol
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
         "Duplicate job ?id",

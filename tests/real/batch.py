@@ -12,11 +12,14 @@ class Batch(ABC):
     """The last machine of the site is where users log in. The others are the head nodes."""
 
     hadelect = "hadelect"  # The command, with the option that selects this pool.
+    pause = 0.2  # Seconds between two submissions.
+    proof = 10  # So many jobs after a fault show that users are served.
     question: str  # This command succeeds if the scheduler answers a user within a few seconds.
 
     def __init__(self, site: Site, program: str) -> None:
         *self.heads, self.login = self.machines = site.machines
         self.controllers = Schedulers(self.heads, program)
+        self.desk = self.login  # The administrator types here.
         self.numbers = itertools.count()  # For the names of jobs.
         self.given_ids: list[int] = []  # Every id that a judge was given.
 

@@ -26,7 +26,7 @@ class Faults(list[Fault]):
 
 def is_degraded(judge: Judge, reason: str) -> None:
     cluster = judge.cluster
-    cluster.login.wait_for(f"{cluster.hadelect} status | grep '^degraded.*{reason}'", 75)
+    cluster.desk.wait_for(f"{cluster.hadelect} status | grep '^degraded.*{reason}'", 75)
 
 
 def takes_over(judge: Judge, standby: Machine) -> None:

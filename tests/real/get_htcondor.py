@@ -3,22 +3,30 @@
 The pool has one central manager, cm1. The machine login is submit machine and execute node.
 """
 
-from collections.abc import Sequence
+import itertools
+import shlex
+from collections.abc import Collection, Sequence
 
-from tests.real.machines import DOMAIN, Machine, on_all
+from tests.real import manual
+from tests.real.batch import Batch
+from tests.real.machines import DOMAIN, Machine, Site, on_all
+from tests.real.manual import all_ok, among
 
 NAMES = ("cm1", "cm2", "login")
 CONFIG = "/etc/condor/config.d"
 HOST = f"cm1.{DOMAIN}"
+INIT = f"hadelect init --scheduler htcondor --members {HOST},cm2.{DOMAIN} --witness login"
+SCHEDD = "hadelect --pool-name schedd"
+CHOOSE_SCHEDD = "export _CONDOR_SCHEDD_HOST=10.0.0.100:9615"
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """
 ENABLE_KERNEL_TUNING = false
 DISCARD_SESSION_KEYRING_ON_STARTUP = false
 BASE_CGROUP =
-# Three slots on any host, and each job needs a match of its own.
-NUM_CPUS = 3
-MEMORY = 3072
+# Six slots on any host, and each job needs a match of its own.
+NUM_CPUS = 6
+MEMORY = 6144
 use feature : StaticSlots
 STARTD_DETECT_GPUS = false
 RunBenchmarks = false
@@ -38,7 +46,7 @@ condor_token_create -identity condor@{HOST} > /etc/condor/tokens.d/condor@{HOST}
 def get_htcondor(machine: Machine, *roles: str) -> None:
     """Do what that script does after it has installed the packages, with a shared file system."""
     lines = [f"CONDOR_HOST = {HOST}", *(f"use role:get_htcondor_{role}" for role in roles)]
-    lines += [f"UID_DOMAIN = {DOMAIN}", f"FILESYSTEM_DOMAIN = {DOMAIN}"]
+    lines += [f"UID_DOMAIN = {DOMAIN}", f"FILESYSTEM_DOMAIN = {DOMAIN}", "TRUST_UID_DOMAIN = TRUE"]
     machine.write(f"{CONFIG}/01-role.config", "\n".join(lines) + "\n")
     machine.write(f"{CONFIG}/20-container.config", CONTAINER)
     machine.sh(TOKENS)
@@ -48,8 +56,118 @@ def get_htcondor(machine: Machine, *roles: str) -> None:
 def start(machines: Sequence[Machine]) -> None:
     first, _, login = machines
     login.sh("chmod 1777 /shared")
-    on_all(machines, "useradd --uid 2001 --home-dir /shared/alice alice")
-    login.sh("install -d -o alice -g alice /shared/alice")
+    for uid, user in enumerate(("alice", "bob"), 2001):
+        on_all(machines, f"useradd --uid {uid} --home-dir /shared/{user} {user}")
+        login.sh(f"install -d -o {user} -g {user} /shared/{user}")
     get_htcondor(first, "central_manager")
     get_htcondor(login, "execute", "submit")
-    login.wait_for("condor_status -af Name | grep slot3")
+    login.wait_for("condor_status -af Name | grep slot6")
+
+
+def as_user(user: str, script: str) -> str:
+    become = f"setpriv --reuid {user} --regid {user} --init-groups env HOME=/shared/{user}"
+    return f"cd /shared/{user}; {become} bash -ec {shlex.quote(script)}"
+
+
+def submit(name: str, script: str, *, is_held: bool) -> str:
+    """Return a command that prints the id of the new job."""
+    lines = (
+        *("executable = /bin/sh", f"arguments = \"-c '{script}'\"", f"batch_name = {name}"),
+        *("transfer_executable = false", "request_memory = 32", "request_disk = 1"),
+        *(f"hold = {is_held}", "queue"),
+    )
+    return f"echo {shlex.quote(chr(10).join(lines))} | condor_submit -terse"
+
+
+def _start_hadelect(heads: Sequence[Machine], steps: list[str], witness: Machine) -> None:
+    """Type the last steps that `init` has printed on the first head node."""
+    replication, adoption, both, votes = [
+        one for one in steps if one.startswith("systemctl enable") or " state adopt" in one
+    ]
+    heads[0].sh(f"{replication}; {adoption}")
+    on_all(heads, f"{both}; sync")
+    witness.sh(f"{votes}; sync")
+
+
+class Negotiator(Batch):
+    """Bob is served when a job of his has been matched and has run. He uses login's own schedd."""
+
+    pause, proof = 1, 3
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, "condor_negotiator")
+        self.numbers = itertools.count(10**6)  # Apart from those of the other judge.
+
+    def add_central_manager(self) -> None:
+        (first, second), login = self.heads, self.login
+        first.sh("tar cf /shared/etc.tar /etc/condor")
+        second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
+        ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
+        second.sh(manual.typed("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
+        others = {second.full_name: second, "login": login}
+        steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
+        for head in self.heads:
+            head.sh(among(steps[head], "cp "))
+        for machine in self.machines:
+            machine.write(f"{CONFIG}/50-collectors.config", among(steps[first], "COLLECTOR_HOST"))
+        login.sh("condor_reconfig; sync")
+        for head in (second, first):
+            head.sh(among(steps[head], "condor_reconfig"))
+        _start_hadelect(self.heads, steps[first], login)
+        all_ok(first)
+
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        has_run = f"timeout 280 sh -c 'until [ -e /shared/ran-{name} ]; do sleep 0.2; done'"
+        return as_user("bob", f"{submit(name, script, is_held=False)}; {has_run}")
+
+    def known_jobs(self, held: Collection[str]) -> set[str]:
+        return set()  # Each has run.
+
+    def cancel(self, ids: Sequence[int]) -> None:
+        """Each has run."""
+
+    def node_works(self) -> None:
+        """Each job has shown that."""
+
+
+class Schedd(Batch):
+    """Alice uses the schedd that hadelect runs."""
+
+    hadelect, pause = SCHEDD, 0.5
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, "condor_schedd")
+
+    def set_up(self, options: str) -> None:
+        (first, second), login = self.heads, self.login
+        command = manual.typed("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
+        witness = {"login": login} if "--witness" in options else {}
+        steps = manual.init(first, {"cm2": second, **witness}, command)
+        for head in self.heads:
+            head.sh(f"{among(steps[head], 'install -d')}; {among(steps[head], 'cp ')}")
+        if witness:
+            _start_hadelect(self.heads, steps[first], login)
+        else:
+            on_all(self.heads, f"{among(steps[first], 'systemctl enable')}; sync")
+        assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)
+        token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))
+        store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
+        login.sh(as_user("alice", store))
+        first.wait_for(f"{SCHEDD} status")
+
+    def alice(self, script: str) -> str:
+        return as_user("alice", f"{CHOOSE_SCHEDD}; {script}")
+
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        return self.alice(submit(name, script, is_held=is_held))
+
+    def known_jobs(self, held: Collection[str]) -> set[str]:
+        return set(self.login.sh(self.alice("condor_q -af JobBatchName")).split())
+
+    def cancel(self, ids: Sequence[int]) -> None:
+        self.login.tried(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
+
+    def node_works(self) -> None:
+        is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
+        running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
+        self.login.wait_for(f"! ({running}) | grep ^judged")

@@ -154,7 +154,7 @@ def handover_of_the_negotiator(judge, leader, standby):
 
 @fault()
 def standby_lacks_a_group(judge, leader, standby):
-    leader, standby = judge.negotiators()
+    leader, _ = judge.negotiators()
     leader.write(f"{CONFIG}/70-groups.config", "GROUP_NAMES = physics\n")
     assert "GROUP_* differs" in leader.sh("hadelect handover", code=1)
     leader.sh(f"rm {CONFIG}/70-groups.config; sync")

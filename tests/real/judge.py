@@ -30,7 +30,9 @@ JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others 
 MOST_HELD = 2000
 HADELECT = r"hadelect(?: --pool-name \S+)?"
 # An administrator types these at once. All other advice needs a decision.
-SIMPLE_ADVICE = re.compile(rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*)`")
+SIMPLE_ADVICE = re.compile(
+    rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_reconfig -pool [^`]*)`"
+)
 ALARM = re.compile(rf"^degraded: ([^:]+):\d+: .*`({HADELECT} state forget [^`]*)`", re.MULTILINE)
 
 
@@ -73,7 +75,7 @@ class Judge:
     @contextlib.contextmanager
     def watching(self, *, submits: bool = True) -> Iterator[None]:
         """If it `submits` nothing, the judge only reads the queue."""
-        user = repeated(self.submit, 0.2) if submits else repeated(self._ask, 1)
+        user = repeated(self.submit, self.cluster.pause) if submits else repeated(self._ask, 1)
         with user, repeated(self._look, LOOK_SECONDS), repeated(self._read_status, 10):
             yield
 
@@ -117,7 +119,7 @@ class Judge:
             self._false_calm.append(time.strftime("%X"))
 
     def _status(self) -> subprocess.CompletedProcess[str]:
-        return self._login.tried(f"{self.cluster.hadelect} status")
+        return self.cluster.desk.tried(f"{self.cluster.hadelect} status")
 
     def serves(self, jobs: int = 10) -> None:
         """Wait until so many more jobs are acknowledged."""
@@ -134,7 +136,7 @@ class Judge:
         first, failed = len(self.jobs) - 1, len(self.errors)
         yield
         self.recovers(may_lose=may_lose)
-        self.serves()
+        self.serves(self.cluster.proof)
         lost = self.verdict()
         times = [job.at for job in self.jobs[first:]]
         unserved = max(after - before for before, after in itertools.pairwise(times))
@@ -159,7 +161,7 @@ class Judge:
             assert time.time() < deadline, f"`status` stays:\n{status.stdout}"
             for command in set(SIMPLE_ADVICE.findall(status.stdout)):
                 print(f"advised: {command}")
-                self._login.tried(command)
+                self.cluster.desk.tried(command)
             for host, command in ALARM.findall(status.stdout):
                 print(f"advised on {host}: {command}")
                 next(head for head in self.cluster.heads if head.name == host).tried(command)
@@ -175,7 +177,7 @@ class Judge:
         known |= {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
         gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
         told = f"{self.cluster.hadelect} lost --format json 2>/dev/null"
-        losses = json.loads(self._login.sh(told))["losses"] if gone else []
+        losses = json.loads(self.cluster.desk.sh(told))["losses"] if gone else []
         for job in gone:
             assert any(job.asked_at < at for at in self._crashes), f"a planned move has lost {job}"
             is_void = (one["first_void_id"] <= job.id <= one["last_void_id"] for one in losses)
@@ -185,7 +187,7 @@ class Judge:
 
     def _check_moves(self) -> None:
         moves = f"{self.cluster.hadelect} history --moves --format json 2>/dev/null"
-        lines = self._login.sh(moves).splitlines()
+        lines = self.cluster.desk.sh(moves).splitlines()
         for move in map(json.loads, lines):
             at, told = datetime.fromisoformat(move["time"]).timestamp(), move["gap_seconds"]
             for begin, end in self._gaps if told is not None else ():

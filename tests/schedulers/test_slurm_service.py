@@ -206,7 +206,7 @@ def test_the_line_is_advised_and_must_fit_the_program(head):
     config = head.config
     assert not [*wrong_module(config), *advice_on(config)]
     assert "HAD_SCHEDULER = slurm" in next(advice_on(replace(config, scheduler="")))
-    assert "write slurm, or remove" in next(wrong_module(replace(config, scheduler="sge")))
+    assert "sge is not known; write" in next(wrong_module(replace(config, scheduler="sge")))
     wrapped = replace(config, controllee=ControlleeSpec("SLURMCTLD", ("/usr/local/bin/start",)))
     assert "must start slurmctld itself" in next(wrong_module(wrapped))
 

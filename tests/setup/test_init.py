@@ -135,7 +135,7 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (("--scheduler", "lsf"), "htcondor, slurm, torque"),
+        (("--scheduler", "lsf"), "htcondor, schedd, slurm, torque"),
         (("--scheduler", "/no/such"), "no program"),
         (("--members", "127.0.0.1"), "two head nodes"),
         (("--members", "10.77.0.1,10.77.0.2"), "is not 10.77.0.1 or 10.77.0.2"),

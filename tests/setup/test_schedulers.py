@@ -10,6 +10,7 @@ from hadelect.config.model import CheckSpec
 from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.state_faults import crowded_state
 from hadelect.setup.pool import settings_in
+from tests.schedulers.condor_tools import CONFIG_VAL, install
 from tests.setup.conftest import WITNESS, Machine
 
 ADDRESS = ("--address", "10.0.0.100/24")
@@ -20,8 +21,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The three schedulers are installed here."""
     home = tmp_path / "home"
     (home / "server_priv").mkdir(parents=True)
-    for program in ("slurmctld", "pbs_server", "condor_negotiator"):
+    for program in ("slurmctld", "pbs_server", "condor_negotiator", "condor_schedd"):
         (home / program).touch(0o755)
+    install(home, "condor_config_val", CONFIG_VAL)
     (home / "server_name").write_text("127.0.0.1,10.77.0.2\n")
     (home / "slurm.conf").write_text("ClusterName=c\nInclude more.conf\nMessageTimeout=30\n")
     (home / "more.conf").write_text(
@@ -112,6 +114,24 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
     assert config.use_primary
     assert config.replication.roots == (home / "Accountantnew.log",)
     assert any("'DAEMON_LIST = MASTER, COLLECTOR, SCHEDD'" in one for one in commands(report))
+
+
+def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path):
+    with (home / "condor_config").open("a") as file:
+        file.write(f"COLLECTOR_HOST = 127.0.0.1:9619\nLOCAL_CONFIG_DIR = /a, {home}/my.d\n")
+    printed = commands(machine.report("--scheduler", "htcondor"))
+    assert "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619" in printed
+    assert any(one.endswith(f" {home}/my.d/99-hadelect.config") for one in printed)
+    given = load(machine.conf).controllee.environment
+    assert given == (("CONDOR_CONFIG", f"{home}/condor_config"),)
+
+
+def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
+    options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *ADDRESS, "--state")
+    assert "SPOOL of HTCondor's other" in machine.init(*options, home, code=1).stderr
+    machine.init(*options, home / "server_priv")
+    given = dict(load(machine.conf).controllee.environment)
+    assert given["_CONDOR_SPOOL"] == f"{home}/server_priv"
 
 
 @pytest.mark.parametrize(

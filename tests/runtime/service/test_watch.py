@@ -18,6 +18,7 @@ FAST = Timing(ask=0.5, look=0.02, clean_up=0.02)
 
 class Module(Service):
     def __init__(self):
+        super().__init__(lambda: None)
         self.answers, self.failures, self.next_id = [], [], 100
         self.clean_ups = []
         self.error = None

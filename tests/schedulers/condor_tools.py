@@ -1,0 +1,30 @@
+"""Stand-ins for HTCondor's tools. Only tests/real has the true ones."""
+
+import sys
+from pathlib import Path
+
+CONFIG_VAL = f"""#!{sys.executable} -IS
+import os, re, sys
+known = {{"SHARED_PORT_PORT": "9618", "JOB_QUEUE_LOG": "$(SPOOL)/job_queue.log"}}
+known |= {{name: "$(SBIN)/condor_" + name.lower() for name in ("NEGOTIATOR", "SCHEDD")}}
+try:
+    text = open(os.environ["CONDOR_CONFIG"]).read()
+except OSError:
+    sys.exit("the file does not exist")
+if "-summary" in sys.argv:
+    print(text)
+    sys.exit()
+known |= dict(re.findall(r"(?m)^(\\w+) = (.*)$", text))
+known |= {{name[8:]: value for name, value in os.environ.items() if name.startswith("_CONDOR_")}}
+for name in sys.argv[3:]:
+    if name in known:
+        print(re.sub(r"\\$\\((\\w+)\\)", lambda macro: known[macro[1]], known[name]))
+    else:
+        print("Not defined:", name, file=sys.stderr)
+sys.exit(any(name not in known for name in sys.argv[3:]))
+"""
+
+
+def install(home: Path, name: str, script: str) -> None:
+    (home / name).write_text(script if script.startswith("#!") else f"#!/bin/sh\n{script}\n")
+    (home / name).chmod(0o755)

@@ -1,0 +1,168 @@
+"""What the negotiator's module makes of what stand-ins for HTCondor's tools print."""
+
+import os
+import signal
+import subprocess
+import time
+
+import pytest
+
+from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.htcondor.accounting import ads_in
+from hadelect.schedulers.htcondor.tools import collector_entry
+from hadelect.schedulers.service import Severity
+from hadelect.schedulers.table import default_environment, service_of, wrong_module
+from tests.configs import config_in
+from tests.schedulers.condor_tools import CONFIG_VAL, install
+
+MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
+REFUSED = "DC_AUTHENTICATE: required authentication of 10.0.0.3 failed: AUTHENTICATE:1003"
+DENIED = "PERMISSION DENIED to x@y from host 10.0.0.3 for command 0 (UPDATE_STARTD_AD), access"
+
+
+class Head:
+    def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
+        self.home = home
+        install(home, "condor_config_val", CONFIG_VAL)
+        install(home, "condor_status", "echo '\"cm1\"'")
+        self.configure()
+        environment = (("CONDOR_CONFIG", f"{home}/conf"),)
+        spec = ControlleeSpec("X", (f"{home}/{program[0]}", *program[1:]), environment)
+        config = config_in(home, MEMBERS[0], MEMBERS)
+        self.config = replace(
+            config, controllee=spec, scheduler=scheduler, check=CheckSpec(timeout=30)
+        )
+        self.service = service_of(lambda: self.config)
+
+    def configure(self, *lines):
+        usual = (
+            f"SPOOL = {self.home}",
+            f"COLLECTOR_LOG = {self.home}/log",
+            "COLLECTOR_HOST = cm1:9619",
+        )
+        (self.home / "conf").write_text("\n".join((*usual, *lines, "")))
+
+    def log(self, line, times=2, age=0):
+        stamp = time.strftime("%m/%d/%y %H:%M:%S", time.localtime(time.time() - age))
+        with (self.home / "log").open("a") as file:
+            file.write(f"{stamp} {line}\n" * times)
+
+    def knows(self, master="", slots=""):
+        cases = f"*-master*) echo '{master}' ;; *SlotID*) echo '{slots}' ;; *) echo cm1 ;;"
+        install(self.home, "condor_status", f'case "$*" in {cases} esac')
+
+    def severities(self):
+        return [one.severity for one in self.service.obstacles(leads=True, in_doubt=True)]
+
+
+@pytest.fixture
+def head(tmp_path):
+    return Head(tmp_path)
+
+
+def test_the_leader_wants_a_negotiator_that_runs(head):
+    with subprocess.Popen(["sleep", "600"]) as negotiator:
+        try:
+            head.service.pid = negotiator.pid
+            assert head.service.ask(leads=True).outcome is Outcome.DONE
+            negotiator.send_signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, negotiator.pid, os.WSTOPPED)
+            head.config = replace(head.config, check=CheckSpec(timeout=0))
+            assert head.service.ask(leads=True).outcome is Outcome.FAILED
+        finally:
+            negotiator.kill()
+
+
+@pytest.mark.parametrize(
+    ("script", "because"),
+    [
+        ('[ "$2" = cm2:9619 ] && echo cm2', ""),
+        ("true", "knows no negotiator"),
+        ("exit 1", "the collector on cm1 does not answer"),
+    ],
+)
+def test_a_standby_asks_every_collector_at_its_port(head, script, because):
+    install(head.home, "condor_status", script)
+    answer = head.service.ask(leads=False)
+    assert answer.outcome is (Outcome.UNKNOWN if because else Outcome.DONE)
+    assert because in answer.because
+
+
+def test_a_dead_collector_and_a_negotiator_of_the_master_are_obstacles(head):
+    assert head.severities() == []
+    head.configure("DAEMON_LIST = MASTER, Negotiator")
+    install(head.home, "condor_status", "exit 1")
+    assert head.severities() == [Severity.NOT_READY, Severity.UNABLE]
+
+
+@pytest.mark.parametrize("line", [REFUSED, DENIED])
+def test_refused_machines_count_until_they_are_heard(head, line):
+    head.knows()
+    head.log(line, age=3600)
+    assert head.severities() == [], "a pool without execute nodes"
+    head.log(line, times=1)
+    assert head.severities() == [], "one mistake of a user"
+    head.log(line, times=1)
+    head.knows(master="<10.0.0.3:9618?sock=m> 5", slots="<10.0.0.3:9618> 5")
+    assert head.severities() == [Severity.NOT_READY], "only ads from before the refusal"
+    head.knows(slots="<10.0.0.4:9618> 5")
+    assert head.severities() == [Severity.WARNING]
+    head.knows(master=f"<10.0.0.3:9618?sock=m> {2**32}")
+    assert head.severities() == []
+
+
+@pytest.mark.parametrize(
+    ("line", "differs"),
+    [
+        ("GROUP_QUOTA_physics = 7", "GROUP_*"),
+        ("NEGOTIATOR.PRIORITY_HALFLIFE = 7", "PRIORITY_HALFLIFE"),
+        ("PREEMPTION_REQUIREMENTS @=end\n  true\n@end", "*PREEMPTION*"),
+        ("NETWORK_INTERFACE = 10.0.0.2", ""),
+    ],
+)
+def test_only_settings_for_the_fair_share_must_be_equal(head, line, differs):
+    own = head.service.facts(leads=False)
+    head.configure(line)
+    difference = head.service.difference(own, head.service.facts(leads=True), "cm2")
+    assert difference.partition(" differs")[0] == (differs and f"its {differs}")
+
+
+@pytest.mark.parametrize("is_only", [True, False])
+def test_the_priorities_reach_every_collector_that_answers(head, is_only):
+    head.configure(f"COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR = {is_only}")
+    install(head.home, "condor_userprio", 'printf \'\\nName = "ann"\\n\\nName = "bob"\\n\'')
+    install(head.home, "condor_advertise", f'[ "$2" != cm1:9619 ] && cat >> {head.home}/"$2"')
+    head.service.tend()
+    sent = (head.home / "cm2:9619").read_text()
+    assert sent.count('MyType = "Accounting"\nNegotiatorName = "cm1"\n') == 2
+    assert ('NegotiatorName =!= "cm1"' in sent) == is_only
+
+
+def test_users_of_long_ago_are_not_sent():
+    times = {"waits": 0, "old": 5, "recent": 10**6 - 5}
+    printed = "".join(f"Name = {name}\nLastUsageTime = {at}\n\n" for name, at in times.items())
+    assert [ad.split()[2] for ad in ads_in(printed, '"cm1"', 10**6)] == ["waits", "recent"]
+
+
+@pytest.mark.parametrize(
+    ("host", "entries", "entry"),
+    [
+        ("cm1", ["cm2", "CM1.example.org:9619"], "CM1.example.org:9619"),
+        ("cm2", ["cm1:9619?sock=c"], "cm2:9619?sock=c"),
+        ("2001:db8::2", ["[2001:db8::1]:9619"], "[2001:db8::2]:9619"),
+        ("cm2", [], "cm2"),
+    ],
+)
+def test_a_new_collector_gets_the_port_of_the_first(host, entries, entry):
+    assert collector_entry(host, entries) == entry
+
+
+def test_the_line_fits_only_the_negotiator(head):
+    assert not list(wrong_module(head.config))
+    assert "_CONDOR_NEGOTIATOR_UPDATE_INTERVAL" in default_environment(head.config)
+    without = replace(head.config, scheduler="")
+    assert "_CONDOR_NEGOTIATOR_UPDATE_INTERVAL" not in default_environment(without)
+    master = replace(head.config, controllee=ControlleeSpec("X", ("/usr/sbin/condor_master",)))
+    assert "must start condor_negotiator itself" in next(wrong_module(master))

@@ -1,0 +1,119 @@
+"""The schedd gives no cluster id twice, and the clusters that were lost are named."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from hadelect.config.model import ControlleeSpec
+from hadelect.core.messages import JobIds
+from hadelect.core.vocabulary import Outcome
+from hadelect.runtime.service.saved_jobs import SavedJobs
+from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.instance import PoolScheduler, Process
+from hadelect.schedulers.service import LostJob
+from tests.configs import replicating
+from tests.schedulers.test_negotiator import Head
+
+START = "107 1 CreationTimestamp 1700000000\n101 0.0 Job Machine\n103 0.0 NextClusterNum 1\n"
+
+
+def submitted(number):
+    return (
+        f"105 \n103 0.0 NextClusterNum {number + 1}\n101 0{number}.-1 Job Machine\n"
+        f'103 0{number}.-1 Owner "alice"\n103 0{number}.-1 Iwd "/home/a b"\n106 \n'
+    )
+
+
+@pytest.fixture
+def head(tmp_path):
+    head = Head(tmp_path, "schedd", ("condor_schedd", "-p", "9615"))
+    head.queue = tmp_path / "job_queue.log"
+    head.queue.write_text(START + submitted(1) + submitted(2))
+    return head
+
+
+def start(head, given, *, is_unplanned):
+    plan = head.service.plan_start(given, is_unplanned=is_unplanned)
+    if plan.repair:
+        subprocess.run(plan.repair, check=True)
+    return plan
+
+
+@pytest.mark.parametrize("end", ["", submitted(3)[:-5], submitted(3)[:-1], "103 1.0 Job", "\0" * 9])
+def test_ids_are_skipped_behind_the_last_whole_transaction(head, end):
+    whole, head.config = head.queue.read_text(), replicating(head.config)
+    head.queue.write_text(whole + end)
+    assert start(head, 3, is_unplanned=True).void == (3, 10_002)
+    assert head.queue.read_text() == f"{whole}103 0.0 NextClusterNum 10003\n"
+
+
+def test_a_shared_spool_loses_nothing_unless_it_is_old_or_not_synced(head):
+    assert start(head, 3, is_unplanned=True).void is None
+    assert start(head, 50, is_unplanned=False).void == (3, 10_049)
+    head.configure("CONDOR_FSYNC = False")
+    assert start(head, 10_050, is_unplanned=True).void == (10_050, 20_049)
+
+
+def test_the_settings_for_ids_are_respected(head):
+    head.configure("SCHEDD_CLUSTER_MAXIMUM_VALUE = 1000", "SCHEDD_CLUSTER_INCREMENT_VALUE = 10")
+    head.queue.write_text(START + submitted(900))
+    assert start(head, 911, is_unplanned=True).next_id == 161
+
+
+@pytest.mark.parametrize("content", ["", "another format\n103 0.0 NextClusterNum 5\n"])
+def test_an_unknown_format_is_not_edited(head, content):
+    head.queue.write_text(content)
+    assert "INITIAL_VALUE = 10050" in start(head, 50, is_unplanned=True).warning
+    assert head.queue.read_text() == content
+
+
+def test_the_counter_follows_appends_and_rotations(head):
+    def after(text):
+        with head.queue.open("a") as file:
+            file.write(text)
+        return head.service.counter().next_id
+
+    assert [after(text) for text in ("", submitted(3)[:-5], "106 \n", "103 1.0 A 1\n")] == [
+        3,
+        3,
+        4,
+        4,
+    ]
+    head.queue.write_text(START.replace("107 1", "107 2") + submitted(8) + "103 1.0 A 1\n" * 99)
+    assert after("") == 9
+
+
+@given(content=st.text("ab\n", max_size=60), bounds=st.tuples(*[st.integers(0, 60)] * 2))
+def test_a_text_is_found_across_chunks(tmp_path_factory, content, bounds):
+    path, (start, end) = tmp_path_factory.getbasetemp() / "chunks", sorted(bounds)
+    path.write_text(content)
+    with pytest.MonkeyPatch.context() as patch, path.open("rb") as file:
+        patch.setattr(job_log, "CHUNK", 5)
+        assert job_log.last(file.fileno(), b"\nab", end, start) == content.rfind("\nab", start, end)
+
+
+def test_a_saved_copy_names_the_void_clusters_once(head):
+    copy = head.config.saved_copies / "7.42-files"
+    (copy / "0.spool").mkdir(parents=True)
+    (copy / "why.json").touch()
+    text = START + submitted(2) + submitted(3) + submitted(4)[:-5]
+    (copy / "0.spool/job_queue.log").write_text(text)
+    saved, loss = SavedJobs(head.service, copy.parent), JobIds(first_void=3, last_void=10_002)
+    assert saved.new_in(loss) == [LostJob(3, "alice", "/home/a b", "")]
+    assert saved.new_in(loss) == []
+
+
+def test_without_an_address_status_says_what_is_missing(head):
+    answer = head.service.ask(leads=True)
+    assert answer.outcome is Outcome.UNKNOWN
+    assert "HAD_SERVICE_ADDRESS" in answer.because
+
+
+@pytest.mark.parametrize(("spool", "is_ours"), [("/var/spool/condor", False), ("/ha", True)])
+def test_a_schedd_of_another_spool_is_not_ours(spool, is_ours):
+    ours = PoolScheduler(ControlleeSpec("SCHEDD", ("/usr/sbin/condor_schedd",)), [Path("/ha")])
+    process = Process(("condor_schedd",), {}, (), (Path(spool, "job_queue.log"),))
+    assert ours.is_run_by(process) == is_ours
