@@ -17,7 +17,7 @@ CONFIG = "/etc/condor/config.d"
 HOST = f"cm1.{DOMAIN}"
 INIT = f"hadelect init --scheduler htcondor --members {HOST},cm2.{DOMAIN} --witness login"
 SCHEDD = "hadelect --pool-name schedd"
-CHOOSE_SCHEDD = "export _CONDOR_SCHEDD_HOST=10.0.0.100:9615"
+CHOOSE_SCHEDD = "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad"
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """
@@ -79,12 +79,15 @@ def submit(name: str, script: str, *, is_held: bool) -> str:
     return f"echo {shlex.quote(chr(10).join(lines))} | condor_submit -terse"
 
 
-def _start_hadelect(heads: Sequence[Machine], steps: list[str], witness: Machine) -> None:
+def _start_hadelect(
+    heads: Sequence[Machine], steps: list[str], witness: Machine, *, is_new=False
+) -> None:
     """Type the last steps that `init` has printed on the first head node."""
     replication, adoption, both, votes = [
         one for one in steps if one.startswith("systemctl enable") or " state adopt" in one
     ]
-    heads[0].sh(f"{replication}; {adoption}")
+    if not is_new:
+        heads[0].sh(f"{replication}; {adoption}")
     on_all(heads, f"{both}; sync")
     witness.sh(f"{votes}; sync")
 
@@ -146,10 +149,11 @@ class Schedd(Batch):
         for head in self.heads:
             head.sh(f"{among(steps[head], 'install -d')}; {among(steps[head], 'cp ')}")
         if witness:
-            _start_hadelect(self.heads, steps[first], login)
+            _start_hadelect(self.heads, steps[first], login, is_new=True)
         else:
             on_all(self.heads, f"{among(steps[first], 'systemctl enable')}; sync")
         assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)
+        login.sh(among(steps[first], "printf"))
         token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))
         store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
         login.sh(as_user("alice", store))

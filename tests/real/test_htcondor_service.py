@@ -51,7 +51,9 @@ def test_a_running_job_survives_a_handover_and_a_power_cut(judge, cluster):
             with judge.fault([], may_lose=fault.may_lose):
                 fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
     cluster.login.sh("touch /shared/end")
-    cluster.login.wait_for(cluster.alice(f"condor_history {job} -af ExitCode | grep -x 42"))
+    cluster.login.wait_for(
+        cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 42")
+    )
     assert cluster.login.sh("cat /shared/long") == "started\n"
 
 

@@ -27,7 +27,7 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
     if asked.code != 0 or len(names) != 1:
         return
     ads = "\n".join(ads_in(asked.output, names[0], int(time.time())))
-    others = f'MyType = "Query"\nRequirements = TARGET.NegotiatorName =!= {names[0]}\n'
+    others = f'MyType = "Query"\nRequirements = NegotiatorName =!= {names[0]}\n'
 
     def send(collector: str) -> None:
         advertise = ("condor_advertise", "-pool", collector)

@@ -119,7 +119,10 @@ class ScheddRecipe(CondorRecipe):
 
     pool = "schedd"
     needs_address = True
-    PORT = 9615
+    NAME, PORT = "ha-schedd@", 9615
+    # With this file, HTCondor's commands ask no collector. A mere address would not do: they would
+    # not know the schedd's release, and refuse arguments with blanks.
+    AD = "/etc/condor/ha-schedd.ad"
 
     def __init__(self) -> None:
         super().__init__(SCHEDD)
@@ -127,7 +130,7 @@ class ScheddRecipe(CondorRecipe):
         self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}
 
     def lines(self, guard: str) -> str:
-        own = ("_CONDOR_SPOOL=$(STATE_FILE)", "_CONDOR_SCHEDD_NAME=ha-schedd@")
+        own = ("_CONDOR_SPOOL=$(STATE_FILE)", f"_CONDOR_SCHEDD_NAME={self.NAME}")
         return f"""\
 # hadelect checks that users are served, and gives no cluster id twice.
 HAD_SCHEDULER  = schedd
@@ -146,8 +149,15 @@ SCHEDD_STOP_TIMEOUT = 120
         if pool.address is not None:
             ip = pool.address.interface.ip
             host = f"[{ip}]" if ip.version == 6 else ip
+            known = {"Name": self.NAME, "Machine": ip, "MyAddress": f"<{host}:{self.PORT}>"}
+            lines = " ".join(f"'{name} = \"{value}\"'" for name, value in known.items())
+            version = '"CondorVersion = \\"$(condor_version | head -n 1)\\""'
+            write = f"printf '%s\\n' {lines} {version} > {self.AD}"
+            steps.append(
+                Step("On every machine where users submit, describe the schedd:", (write,))
+            )
             text = "Each user needs a token, and this line in the shell's profile:"
-            steps.append(Step(text, (f"export _CONDOR_SCHEDD_HOST={host}:{self.PORT}",)))
+            steps.append(Step(text, (f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self.AD}",)))
         return steps
 
     def stops(self, pool: Pool) -> list[Step]:
