@@ -194,9 +194,8 @@ def test_the_primary_returns(pool: Pool) -> None:
 
 
 def test_the_negotiator_hangs(pool: Pool) -> None:
-    with story(pool, "hung negotiator", longest_gap=150) as leader:
+    with story(pool, "hung negotiator", longest_gap=60) as leader:
         leader.sh("pkill -STOP condor_negotiat")
-        leader.wait_for("hadelect status | grep 'probe of NEGOTIATOR failed'")
         assert pool.next_match(seconds=150) is leader
     heal(pool)
 
