@@ -69,14 +69,14 @@ NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
             {"cm1": (3, 1), "cm2": (0, 0), "cm3": (100, 1)},
             (
                 "the collector on cm1 knows 3 of 100 slots; to fill it now,"
-                " run `condor_reconfig -pool cm3 -all` twice"
+                " run `condor_reconfig -pool cm3 -all -startd` twice"
             ),
         ),
         (
             {"cm1": (99, 0), "cm2": (99, 1)},
             (
                 "the collector on cm1 knows 0 of 1 users with idle jobs; to fill it now,"
-                " run `condor_reconfig -pool cm2 -all` twice"
+                " run `condor_reconfig -pool cm2 -all -schedd` twice"
             ),
         ),
         ({"cm2": (100, 1)}, "the collector on cm1 does not answer"),

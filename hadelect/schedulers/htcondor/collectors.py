@@ -16,6 +16,8 @@ ENOUGH = 0.8  # Of the ads that the fullest collector has.
 ANSWER_SECONDS = 20.0
 # Not `-startd`: that lists one ad for each machine, which comes long after its slots.
 KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "IdleJobs > 0")}
+# The daemons that send each kind. Two collectors that are reconfigured at once block each other.
+SENDERS = {"slots": "-startd", "users with idle jobs": "-schedd"}
 
 Counts = dict[str, int]  # By kind.
 
@@ -33,9 +35,10 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
     for kind in KINDS:
         most, fullest = max((one[kind], host) for host, one in others.items())
         if ours[kind] < ENOUGH * most:
+            pool = shlex.quote(collectors[fullest])
             return (
                 f"the collector on {me.host} knows {ours[kind]} of {most} {kind}; to fill it now,"
-                f" run `condor_reconfig -pool {shlex.quote(collectors[fullest])} -all` twice"
+                f" run `condor_reconfig -pool {pool} -all {SENDERS[kind]}` twice"
             )
     return ""
 
