@@ -8,8 +8,7 @@ import pytest
 
 from tests.bench.quiet import Quiet
 from tests.real import packages
-
-JOURNAL = "journalctl --no-pager --no-hostname -n 40; hadelect status"
+from tests.real.machines import journals_shown
 
 
 @pytest.fixture(scope="session")
@@ -44,10 +43,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
     """A failed story shows the end of each machine's journal."""
-    try:
+    machines = [one for given in item.funcargs.values() for one in getattr(given, "machines", ())]
+    with journals_shown(machines):
         return (yield)
-    except Exception as error:
-        for fixture in item.funcargs.values():
-            for machine in [one for one in getattr(fixture, "machines", ()) if one.init]:
-                error.add_note(f"--- {machine} ---\n{machine.tried(JOURNAL).stdout}")
-        raise

@@ -20,6 +20,7 @@ from tests.e2e.lab import until
 DOMAIN = "example.org"
 SUBNET = "10.0.0"
 BOOT_SECONDS = 120
+JOURNAL = "journalctl --no-pager --no-hostname -n 80; hadelect status"
 FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 ENVIRONMENT = (
     "HOME=/root",
@@ -260,3 +261,14 @@ def power_cut(machines: Sequence[Machine]) -> None:
         machine.freeze()
     for machine in machines:
         machine.power_off()
+
+
+@contextlib.contextmanager
+def journals_shown(machines: Sequence[Machine]) -> Iterator[None]:
+    """If the block fails, its error shows the end of each machine's journal."""
+    try:
+        yield
+    except Exception as error:
+        for machine in [one for one in machines if one.init]:
+            error.add_note(f"--- {machine} ---\n{machine.tried(JOURNAL).stdout}")
+        raise

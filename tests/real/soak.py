@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from tests.real.machines import journals_shown
 from tests.real.slurm_faults import FAULTS, judged_pool
 
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
@@ -18,7 +19,7 @@ def test_soak(root, package, tmp_path):
     seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
     dice, outages = Random(seed), []
     print(f"repeat this with `make soak-real SEED={seed}`")
-    with judged_pool(tmp_path, root, package) as judge:
+    with judged_pool(tmp_path, root, package) as judge, journals_shown(judge.cluster.machines):
         controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
         while time.monotonic() < end:
             fault = dice.choice(FAULTS)
