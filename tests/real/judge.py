@@ -27,6 +27,7 @@ from tests.real.watch import LOOK_SECONDS, repeated
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
+PATIENCE_SECONDS = 15  # An administrator waits this long before typing the same advice again.
 MOST_HELD = 2000
 HADELECT = r"hadelect(?: --pool-name \S+)?"
 # An administrator types these at once. All other advice needs a decision.
@@ -156,10 +157,13 @@ class Judge:
         """The fault is removed now. Type what `status` advises until it is OK."""
         if may_lose:
             self._crashes.append(time.time())
-        deadline = time.time() + RECOVERY_SECONDS
+        deadline, typed_at = time.time() + RECOVERY_SECONDS, dict[str, float]()
         while (status := self._status()).returncode:
             assert time.time() < deadline, f"`status` stays:\n{status.stdout}"
             for command in set(SIMPLE_ADVICE.findall(status.stdout)):
+                if time.time() - typed_at.get(command, 0) < PATIENCE_SECONDS:
+                    continue
+                typed_at[command] = time.time()
                 print(f"advised: {command}")
                 self.cluster.desk.tried(command)
             for host, command in ALARM.findall(status.stdout):

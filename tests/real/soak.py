@@ -8,6 +8,8 @@ from random import Random
 
 import pytest
 
+from tests.real.machines import journals_shown
+
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
 SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
 
@@ -19,7 +21,10 @@ def test_soak(root, package, tmp_path):
     dice, outages = Random(seed), []
     stories = importlib.import_module(f"tests.real.{SCHEDULER}_faults")
     print(f"repeat this with `make soak-real WITH={SCHEDULER} SEED={seed}`")
-    with stories.judged_pool(tmp_path, root, package) as judge:
+    with (
+        stories.judged_pool(tmp_path, root, package) as judge,
+        journals_shown(judge.cluster.machines),
+    ):
         controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
         while time.monotonic() < end:
             fault = dice.choice(stories.FAULTS)
