@@ -28,6 +28,8 @@ class Answer:
 
     outcome: Outcome
     because: str = ""
+    # This number changes if the scheduler may have refused requests between two of our questions.
+    generation: int = 0
 
 
 class Severity(IntEnum):

@@ -101,6 +101,15 @@ def test_silence_with_another_cause_is_unknown(head, cause):
     assert cause in answer.because
 
 
+def test_a_restart_of_munge_shows_in_the_next_answer(head):
+    head.write("slurm.conf", f"{CONF}AuthInfo=socket={head.home}/socket\n")
+    before = head.service.ask(leads=True).generation
+    head.write("socket", "")
+    assert (
+        before != head.service.ask(leads=True).generation == head.service.ask(leads=True).generation
+    )
+
+
 def test_comments_and_lines_that_name_the_host_may_differ(head, leader):
     head.write(
         "slurm.conf",

@@ -168,7 +168,7 @@ class ServiceWatch(Observer):
         return answer
 
     async def _ask_again_and_again(self) -> None:
-        has_served = False
+        has_served, generation = False, 0
         while True:
             answer, now = await self._ask(), time.monotonic()
             was_unserved = self._findings.unserved(now)
@@ -176,6 +176,9 @@ class ServiceWatch(Observer):
             if answer.outcome is not Outcome.DONE:
                 self._trouble_at = now
             else:
+                if has_served and answer.generation != generation:
+                    self._trouble_at = now
+                generation = answer.generation
                 if was_unserved or not has_served:
                     self._has_news.set()
                 if self._leads and not has_served and self.errands is not None:

@@ -32,6 +32,7 @@ SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish befo
 LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
+MUNGE_SOCKET = "/var/run/munge/munge.socket.2"
 # The facts are the release, the path of each further file that slurm.conf needs, and the digests of
 # slurm.conf and of the files that it includes.
 RELEASE, NEEDS = "release", "needs "
@@ -114,7 +115,7 @@ class SlurmService(Service):
         if ran.code == 0:
             self._answered_with = conf
             self._has_served |= leads
-            return Answer(Outcome.DONE)
+            return Answer(Outcome.DONE, generation=_munge_started_at(conf))
         because = f"`squeue`: {ran.complaint or f'exit code {ran.code}'}"
         if ran.code is not None and not NO_ANSWER.search(ran.complaint):
             return Answer(Outcome.UNKNOWN, because)
@@ -148,9 +149,9 @@ class SlurmService(Service):
         values, tool = conf.values if conf else {}, find_tool("munge", self._program.argv[0])
         if tool is None or "munge" not in values.get("authtype", "munge"):
             return
-        socket = re.search(r"socket=([^,]+)", values.get("authinfo", ""))
+        socket = _munge_socket(conf)
         ran = run_tool(
-            (tool, "--no-input", *(["--socket", socket[1]] if socket else [])), TOOL_SECONDS
+            (tool, "--no-input", *(["--socket", socket] if socket else [])), TOOL_SECONDS
         )
         if ran.code != 0:
             remedy = "see `systemctl status munge`"
@@ -298,6 +299,20 @@ class SlurmService(Service):
             runs.append(self._run("scontrol", "update", f"NodeName={names}", "State=UNDRAIN"))
         failed = next((ran for ran in runs if ran.code != 0), None)
         return f"jobs may stay RUNNING, and nodes drained: {failed.complaint}" if failed else ""
+
+
+def _munge_socket(conf: SlurmConf | None) -> str:
+    """Return "" if slurm.conf leaves it to munge."""
+    named = re.search(r"socket=([^,]+)", conf.values.get("authinfo", "") if conf else "")
+    return named[1] if named else ""
+
+
+def _munge_started_at(conf: SlurmConf | None) -> int:
+    """While munge restarts, slurmctld refuses the news that a job has ended. Nobody repeats it."""
+    try:
+        return Path(_munge_socket(conf) or MUNGE_SOCKET).stat().st_ctime_ns
+    except OSError:
+        return 0
 
 
 def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:

@@ -84,6 +84,11 @@ async def test_a_clean_up_follows_a_failed_question_and_is_repeated(module, lead
     assert module.clean_ups[:3] == [True, True, False]
 
 
+async def test_a_clean_up_follows_trouble_between_two_questions(module, leader):
+    module.answers += [Answer(Outcome.DONE), Answer(Outcome.DONE, generation=1)]
+    await until(lambda: module.clean_ups)
+
+
 async def test_the_clean_up_begins_anew_in_a_new_process(module, leader):
     module.answers.append(Answer(Outcome.FAILED, "timed out"))
     await until(lambda: False in module.clean_ups)
