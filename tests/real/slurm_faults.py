@@ -257,7 +257,7 @@ def restart_of_the_daemons(judge, leader, standby):
 def short_restart_of_munge(judge, leader, standby):
     """Nothing moves. The jobs that end meanwhile do not stay RUNNING."""
     leader.sh("systemctl stop munge; sleep 3; systemctl start munge; sleep 15")
-    judge.node_works()
+    judge.cluster.node_works()
     assert judge.cluster.controllers.leader() is leader
 
 
