@@ -68,8 +68,11 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     assert state.leading is not None
     state.leading = replace(state.leading, closed=True)
     leaving = state.leaving
-    if leaving is None:
-        leaving = ResignState(replica_gate.successor(rules, state), Cause.UNFIT, event.because)
+    if leaving is None:  # The daemon has killed it, because the supervisor was silent or slow.
+        ended = logged(Kind.ENDED, scheduler=rules.identity.controllee, because=event.because)
+        state.emit(ended, warning=True)
+        cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
+        leaving = ResignState(replica_gate.successor(rules, state), cause, event.because)
     state.leaving = replace(leaving, secret=event.secret, ended_at=state.now)
     commands.undo(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)

@@ -568,7 +568,7 @@ class SupervisorClient:
         if now < self._acks.due:
             self._arm()
         elif now >= self._acks.end_due:
-            self._kill("its deadline passed and nobody said that it is dead")
+            self._kill("its deadline passed: the daemon killed it")
         elif now > self._acks.due + LATE_MS and not was_asleep:
             self._woke_late = True
             self._watch = self._loop.call_later(LATE_MS / 1000, self._on_due)

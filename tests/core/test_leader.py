@@ -526,6 +526,16 @@ def test_a_frozen_supervisor_ends_the_leadership_without_a_secret() -> None:
     assert member.state.secret_hash == hash_of("thawed")
 
 
+@pytest.mark.parametrize(("early_ms", "cause"), [(0, Cause.LOST_AUTHORITY), (1, Cause.UNFIT)])
+def test_why_a_leader_resigns_whose_daemon_has_killed_the_tree(early_ms: int, cause: Cause) -> None:
+    """A cut-off leader is not unfit, even if its KILL is slow and the daemon has to repeat it."""
+    member = leader_of(rules_of(), B, C)
+    member.wait(member.state.leading.deadline - member.now - early_ms)
+    told = of(member.feed(dead(64, because="killed")), Emit)
+    assert "NEGOTIATOR ended: killed" in [str(line.event) for line in told]
+    assert [line.cause for line in told if line.role is Role.PASSIVE] == [cause]
+
+
 # --- leaving on purpose ---
 
 

@@ -204,6 +204,8 @@ def test_the_leader_is_cut_off(outside: Outside) -> None:
     leader, before = lab.settled(), lab.ran()
     lab.net.cut(leader.number)
     lab.moved(before)
+    until(lambda: "(was LEADER)" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    assert "cause unfit" not in leader.cli("history").stdout
     lab.net.mend(leader.number)
     leader, before = lab.settled(), lab.ran()
     leader.signal(signal.SIGSTOP, Part.DAEMON)

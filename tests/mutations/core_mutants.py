@@ -493,6 +493,14 @@ CANDIDATES = (
 
 ENDINGS = (
     Mutant(
+        "a cut-off leader calls itself unfit",
+        "core/resign.py",
+        "Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT",
+        "Cause.UNFIT",
+        "the history and the monitor blame the member for the network",
+        test("core/test_leader.py::test_why_a_leader_resigns_whose_daemon_has_killed_the_tree"),
+    ),
+    Mutant(
         "leaves the lead, not its controllee",
         "core/roles.py",
         "        state.do(EndLeadership(state.term, kill=True, because=because))\n",
