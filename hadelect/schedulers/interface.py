@@ -71,6 +71,11 @@ class Program:
         """Return what is allowed, but could be better."""
         return ()
 
+    @staticmethod
+    def advice_on_manager(start: str) -> str:
+        """Return what harm the manager does that this <X>_START tells, or "" if none is known."""
+        return ""
+
     # --- What does it get if the administrator has set nothing else? ---
 
     @staticmethod

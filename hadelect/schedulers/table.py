@@ -89,6 +89,10 @@ def background_warnings(config: Config) -> Iterator[str]:
 def advice_on(config: Config) -> Iterator[str]:
     """Yield what is allowed, but could be better."""
     yield from program_of(config.controllee).advice()
+    if external := config.controllee.external:
+        harms = (one.program.advice_on_manager(" ".join(external.start)) for one in MODULES)
+        if harm := next(filter(None, harms), ""):
+            yield f"{harm}; let hadelect run the scheduler itself: docs/admin/external.md"
     module = module_of(next(iter(config.controllee.argv), ""))
     if module and module.service and not config.scheduler:
         yield (
