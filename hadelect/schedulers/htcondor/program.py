@@ -29,6 +29,11 @@ class CondorDaemon(Program):
         return "-f" if CondorDaemon.is_called(name) else ""
 
     @staticmethod
+    def advice_on_manager(start: str) -> str:
+        harm = "each start of a standby's condor_master runs a second negotiator for a moment"
+        return harm if "condor_on" in start and "negotiator" in start.lower() else ""
+
+    @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
         """A script may start the negotiator. A condor_master has a family of its own."""
         started = Path(spec.argv[0]).name if spec.argv else ""
