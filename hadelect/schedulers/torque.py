@@ -35,6 +35,14 @@ class PbsServer(Program):
     def foreground_option(name: str) -> str:
         return FOREGROUND.get(name, "")
 
+    @staticmethod
+    def advice_on_manager(start: str) -> str:
+        harm = (
+            "TORQUE's own unit stops pbs_server by SIGTERM, and pbs_server then refuses jobs until"
+            " all running jobs have ended"
+        )
+        return harm if "pbs_server" in start else ""
+
     def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
         pairs = pairwise([*argv, ""])
         given = [word[2:] or value for word, value in pairs if word.startswith("-d")]

@@ -190,6 +190,30 @@ def test_advice(good: Path, sets: list[str], said: str) -> None:
     assert said in output
 
 
+@pytest.mark.parametrize(
+    ("start", "harm"),
+    [
+        ("condor_on -daemon negotiator", "runs a second negotiator"),
+        ("condor_on -subsystem NEGOTIATOR", "runs a second negotiator"),
+        ("pbs_server start", "refuses jobs"),
+        ("systemctl start pbs_server.service", "refuses jobs"),
+        ("systemctl start slurmctld.service", ""),
+    ],
+)
+def test_advice_on_a_manager_that_does_harm(
+    good: Path, tmp_path: Path, start: str, harm: str
+) -> None:
+    """Such a configuration goes on working, and the exit code stays 0."""
+    (tmp_path / start.split(maxsplit=1)[0]).symlink_to("/bin/true")
+    others = "".join(f"NEGOTIATOR_{name} = /bin/true\n" for name in ("STOP", "STATUS", "KILL"))
+    lines = f"NEGOTIATOR =\nNEGOTIATOR_START = {tmp_path}/{start}\n{others}"
+    good.write_text(good.read_text() + lines)
+    code, output = run("--config", str(good), "--format", "json")
+    found = [text for text in json.loads(output)["advice"] if "external.md" in text]
+    assert code == 0
+    assert [harm in text for text in found] == [True] * bool(harm)
+
+
 def test_a_place_that_cannot_be_looked_at(good: Path) -> None:
     """As on a disk that gives I/O errors."""
     code, output = run("--config", str(good), "--set", f"HAD_PRE_START=/{'x' * 300}")
