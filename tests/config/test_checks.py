@@ -238,7 +238,7 @@ def test_two_starters_of_one_scheduler(good: Path, text: str, named: str) -> Non
 
 
 def test_condor_master_may_be_the_one_that_starts_it(good: Path) -> None:
-    """By the commands of docs/admin/external.md; then DAEMON_LIST has to name the scheduler."""
+    """By NEGOTIATOR_START and its companions; then DAEMON_LIST has to name the scheduler."""
     (good.parent / "ha").write_text("DAEMON_LIST = MASTER, NEGOTIATOR")
     good.write_text(f"{good.read_text()}include : ha\nNEGOTIATOR =\n")
     sets = [f"NEGOTIATOR_{name}=/bin/true" for name in ("START", "STOP", "STATUS", "KILL")]

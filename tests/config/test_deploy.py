@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -137,34 +136,3 @@ def test_our_files_for_htcondor_leave_its_tokens_valid(name: str) -> None:
     """Tokens name TRUST_DOMAIN as their issuer, and a standard pool makes it from CONDOR_HOST."""
     lines = (DEPLOY / "htcondor" / name).read_text().upper().splitlines()
     assert not [line for line in lines if line.startswith(("CONDOR_HOST", "TRUST_DOMAIN"))]
-
-
-def scripts() -> dict[str, str]:
-    """Those of docs/admin/external.md by their names."""
-    found, name = {}, ""
-    for line in (ROOT / "docs/admin/external.md").read_text().splitlines():
-        if line.startswith("    # negotiator-"):
-            name = line.split()[1].rstrip(":")
-            found[name] = ""
-        elif not line.startswith("    "):
-            name = ""
-        elif name:
-            found[name] += line + "\n"
-    return found
-
-
-def test_a_negotiator_as_its_master_names_it() -> None:
-    """condor_master gives its daemons no path as their name: the recipe's scripts find them."""
-
-    def run(name: str) -> int:
-        return subprocess.run(["sh", "-c", scripts()[name]], check=False).returncode
-
-    assert run("negotiator-status") == 3
-    with subprocess.Popen(["condor_negotiator", "60"], executable="/bin/sleep") as negotiator:
-        words = Path(f"/proc/{negotiator.pid}/cmdline")
-        while not words.read_bytes().startswith(b"condor_negotiator"):
-            time.sleep(0.01)  # It is in the middle of its exec.
-        assert run("negotiator-status") == 0
-        assert run("negotiator-kill") == 0
-        assert negotiator.wait(60) == -9
-    assert run("negotiator-status") == 3

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import textwrap
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -16,6 +17,13 @@ def typed(page: str, command: str) -> str:
     text = " ".join((CHECKOUT / "docs/admin" / page).read_text().split())
     assert " ".join(command.split()) in text, f"{page} does not say: {command}"
     return command
+
+
+def files(page: str) -> dict[str, str]:
+    """Return the files that this page shows. Each block begins with its path as a comment."""
+    text = (CHECKOUT / "docs/admin" / page).read_text()
+    blocks = re.finditer(r"^    # (/\S+)\n(?:    .*\n)+", text, re.MULTILINE)
+    return {block[1]: textwrap.dedent(block[0]) for block in blocks}
 
 
 def restart() -> str:
