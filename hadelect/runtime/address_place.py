@@ -58,7 +58,9 @@ def place_of(address: ServiceAddress, held: Place | None = None, owner: str = ""
         raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
     if held is not None and held.device.name == device.name and not held.is_fixed:
         return Place(device, held.prefix)
-    has_subnet = any(one is device for one, _ in near)
+    # Another pool's service address does not count: it may leave, and take the route along.
+    fixed = [one for one in assigned if one.is_fixed and one.device == device.index]
+    has_subnet = any(_is_in_subnet(address, one) for one in fixed)
     return Place(device, address.interface.max_prefixlen if has_subnet else address.prefix)
 
 

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.service_address import parse
-from hadelect.runtime.address_place import place_of
+from hadelect.runtime.address_place import place_of, protect_later_addresses
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net.neighbours import ETH_P_ARP, REPLY
 from hadelect.runtime.service_address import ANNOUNCE_AFTER_MS, Holder, rivals_for
+from hadelect.supervisor import netlink
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.host import ROOT, Host, Part, environment
@@ -322,6 +323,27 @@ def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second
     assert rivals() == [(), ()]
     ip(other, "address", "add", V4, "dev", "eth0")
     assert all(f"02:00:00:00:00:{other.number:02x}" in cards for cards in rivals())
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("10.78.0.1/24", "10.78.0.2/24"), ("fd78::1/64", "fd78::2/64")]
+)
+def test_its_route_outlives_another_pools_address(build: Build, first: str, second: str) -> None:
+    """The machine has no address of its own in that subnet."""
+    host = build(Pool("none", hosts=2)).hosts[0]
+    addresses = [parse(f"{text} dev eth0") for text in (first, second)]
+
+    def take_both_and_lose_the_first() -> None:
+        for address in addresses:
+            place = place_of(address)
+            protect_later_addresses(address, place)
+            netlink.add(address.packed, place.prefix, place.device.index, netlink.LONGEST_SECONDS)
+        netlink.remove(addresses[0].packed)
+
+    lan.within_namespace(host.namespace, take_both_and_lose_the_first)
+    interface = addresses[1].interface
+    assert has(host, second)
+    assert str(interface.network) in ip(host, f"-{interface.version}", "route")
 
 
 def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build) -> None:
