@@ -3,7 +3,7 @@
 1. The option counts first, then $HADELECT_POOL_NAME. Without both, a configuration file in the
    directory of a named pool gives that name.
 2. The name is put into the environment, where the daemons and the hooks find it.
-3. Without a name nothing more is imported: `hadelect had` does not wait for it.
+3. Other modules are imported only when they are needed: `hadelect had` does not wait for them.
 """
 
 import os

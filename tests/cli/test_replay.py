@@ -8,7 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from hadelect.cli.main import cli
-from hadelect.core.events import Persisted, Tick
+from hadelect.core import pool_name
+from hadelect.core.events import Drain, Persisted, Tick
 from hadelect.core.vocabulary import Millis
 from tests.runtime.telemetry.test_recorder import Life
 
@@ -41,6 +42,20 @@ def test_the_decisions_in_words(flight: Path) -> None:
     assert words[1].startswith("PASSIVE (was PRE), term 0: ready")
     assert words[-1].startswith("LEADER (was ELECTION), term 64: votes of a:1")
     assert "the same decisions as recorded: 1 file, 4 events" in err
+
+
+@pytest.mark.usefixtures("named_pool")
+def test_a_record_says_which_pool_wrote_it(flight: Path) -> None:
+    """Its decisions may contain advice with that pool's name."""
+    life = Life(flight.with_name("named"))
+    life.feed(Tick(Millis(20)), 20)
+    life.feed(Persisted(2), 10)
+    life.feed(Drain(1, drained=True, because="it is the only member"))
+    life.recorder.close()
+    pool_name.choose("")
+    code, out, _ = typed(str(life.directory), "--verbose")
+    assert code == 0
+    assert "`hadelect --pool-name b status`" in out
 
 
 def test_without_a_file_it_replays_the_members_own(flight: Path) -> None:

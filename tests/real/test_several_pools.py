@@ -54,7 +54,7 @@ POOLS = (PLAIN, QUEUE)
 def set_up(site: Site, pool: Pool) -> None:
     """By the steps that `init` prints."""
     first, second, login = site.machines
-    on_all([first, second], f"mkdir -p {pool.state}; touch {pool.state}/starts")
+    first.sh(f"mkdir -p {pool.state}; echo it ran here before > {pool.state}/jobs")
     steps = manual.init(first, {"cm2": second, "login": login}, pool.init)
     *_, replication, adopt, start, witness, drill = steps[first]
     assert (start in steps[second], steps[login]) == (True, [witness])
@@ -119,15 +119,6 @@ def test_pasted_advice_acts_on_the_right_pool(site: Site) -> None:
     login.sh("hadelect status")
     standby.sh("systemctl start hadelect-had@queue")
     QUEUE.all_ok(site)
-
-
-def test_advice_that_the_core_gave_is_replayed_anywhere(site: Site) -> None:
-    """A flight record says whose it is, because the advice is part of a decision."""
-    leader, _ = QUEUE.program(site)
-    assert f"`{QUEUE.hadelect} status`" in leader.sh(f"{QUEUE.hadelect} retry")
-    flight = "hadelect replay --strict /var/lib/hadelect-pools/queue/flight"
-    leader.wait_for(f"{flight} --verbose | grep -F '`{QUEUE.hadelect} status`'")
-    assert "the same decisions as recorded" in leader.sh(flight)
 
 
 def test_a_hook_and_a_reload_find_their_own_pool(site: Site) -> None:

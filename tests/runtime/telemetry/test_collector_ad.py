@@ -13,7 +13,13 @@ import pytest
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
-from hadelect.schedulers.htcondor.collector_ad import Identity, had_ad, text_of, withdrawal
+from hadelect.schedulers.htcondor.collector_ad import (
+    Identity,
+    had_ad,
+    identity_of,
+    text_of,
+    withdrawal,
+)
 from tests.runtime.members import addresses, led, pool_of, until
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
@@ -138,6 +144,13 @@ async def test_a_witness_has_no_place_in_the_list(tmp_path: Path) -> None:
         text = text_of(had_ad(running.config, removed, identity, leads=False))
         assert 'HadList = "cm2:1"' in text
         assert "HadIndex" not in text
+
+
+@pytest.mark.usefixtures("named_pool")
+async def test_a_pool_with_a_name_has_an_ad_of_its_own(tmp_path: Path) -> None:
+    """A collector keeps one ad for each Name, and another pool may run on the same machine."""
+    async with pool_of(tmp_path, 1) as (running,):
+        assert identity_of(running.config, "").name.startswith("had-b@")
 
 
 def test_text_stays_text() -> None:
