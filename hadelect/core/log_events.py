@@ -14,7 +14,7 @@ from hadelect.core.pool_name import HADELECT
 
 @unique
 class Kind(Enum):
-    """Each value is the sentence of that kind."""
+    """Each value is the sentence of that kind. `{hadelect}` in it is this pool's command."""
 
     # The member.
     STARTS = "starts"
