@@ -458,10 +458,14 @@ def end_for_restart(state: Draft) -> None:
 
 
 def ends_for_restart(state: State) -> bool:
-    """Whether the scheduler is being ended only because an operator wants it restarted."""
+    """Whether the scheduler is being ended only because an operator wants it restarted.
+
+    HAD_PRE_STOP may end it by the scheduler's own command, before the supervisor is told to.
+    """
     restarting = state.leading is not None and state.leading.restarting
     stopping = state.controllee.state is ControlleeState.STOPPING
-    return restarting and stopping and not state.check.hung
+    in_hook = commands.is_pending(state, CommandKind.PRE_STOP)
+    return restarting and (stopping or in_hook) and not state.check.hung
 
 
 # --- The disk and the cooldown ---

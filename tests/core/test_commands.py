@@ -676,6 +676,14 @@ def test_a_controllee_that_ends_while_the_hook_runs_is_not_ended_again() -> None
     assert not of(member.feed(CommandFinished(running.id, DONE, "")), EndRun)
 
 
+def test_a_hook_that_ends_the_scheduler_for_its_restart_causes_no_failure() -> None:
+    """Some schedulers are stopped by a command of their own, which runs as a part of that hook."""
+    member = running_with(CommandKind.PRE_STOP)
+    restart(member)
+    assert "ended for its restart" in reasons(tree(member, ControlleeState.STOPPED))
+    assert not member.state.exits
+
+
 def test_a_controllee_that_waits_for_its_restart_is_started_now() -> None:
     member = running_with()
     for _ in range(2):  # The second time, it waits longer.
