@@ -4,7 +4,7 @@
 |---|---|
 | Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
 | Are users served now? | `ask` |
-| How is the scheduler stopped? | `before_stop`, `after_stop` |
+| How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | What must be repaired after an unplanned end, and what was lost? | `plan_start`, `clean_up` |
 
 Every method may block. The daemon calls it in a thread, and an error in it is only a warning.
@@ -28,6 +28,7 @@ class Answer:
 
     outcome: Outcome
     because: str = ""
+    is_ending: bool = False  # It will never serve again, but it waits for `Service.shut_down`.
 
 
 class Severity(IntEnum):
@@ -103,6 +104,13 @@ class Service(ABC):
 
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Prepare a planned stop."""
+
+    def shut_down(self) -> bool:
+        """End the scheduler by its own command, if SIGTERM alone would not end it.
+
+        Return False to be called again, as for a scheduler that does not listen yet.
+        """
+        return True
 
     def after_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Take back what `before_stop` did. This is also called if that was not called."""
