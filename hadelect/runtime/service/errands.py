@@ -6,6 +6,7 @@ A step that fails or hangs is a warning, and never a veto.
 """
 
 import asyncio
+import contextlib
 import os
 import time
 from collections.abc import Callable, Coroutine, Sequence
@@ -26,6 +27,8 @@ from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
 
 T = TypeVar("T")
 STEP_SECONDS = 10.0
+SHUT_DOWN_SECONDS = 10.0  # SIGTERM follows after this time, if the scheduler has not obeyed.
+RETRY_SECONDS = 0.3  # Between two attempts to shut the scheduler down.
 CRASHES = (Cause.SILENCE, Cause.NOTICE)
 FILE_TIME_SLACK = 0.05  # A file's time comes from a clock that may be one tick behind.
 ENDING_SECONDS = 3.0  # A scheduler that shuts down ends this soon after its last save.
@@ -78,6 +81,8 @@ class ServiceErrands:
         self._in_hook: dict[int, Run] = {}  # The module's step follows these hooks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._stopped_at: float | None = None  # When the planned stop that is under way began.
+        self._shutting_down: asyncio.Task[None] | None = None
+        self._has_ended = asyncio.Event()  # The run that we started last is over.
         self._started_at = 0.0  # Of our last start, by the monotonic clock.
         self.unanswered = 0  # The ledger's serial for our last start, until the scheduler answers.
         self.follows_crash = False  # Our last start came after an unplanned end.
@@ -112,10 +117,11 @@ class ServiceErrands:
         for task in self._tasks:
             task.cancel()
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     def _log(self, kind: Kind, **fields: int | str) -> None:
         self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
@@ -128,17 +134,36 @@ class ServiceErrands:
         return done
 
     async def _probe(self, run: Run) -> None:
+        has_ended = self._has_ended
         answer = await call(partial(self._deps.service.ask, leads=True), seconds=None)
         if isinstance(answer, Exception):
             answer = Answer(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
+        if answer.is_ending and not has_ended.is_set():
+            self._shut_down()
         self._deps.hear(CommandFinished(run.id, answer.outcome, answer.because))
 
     # --- A stop ---
 
     async def _before_stop(self, ran: CommandFinished) -> None:
         await self._step("the step before a stop", self._deps.service.before_stop)
-        self._stopped_at = time.time()
+        await asyncio.wait([self._shut_down()], timeout=SHUT_DOWN_SECONDS)
         self._deps.hear(ran)
+
+    def _shut_down(self) -> asyncio.Task[None]:
+        """Begin the stop. The attempts go on after SIGTERM, because a start may take long."""
+
+        async def try_until_it_ends(has_ended: asyncio.Event) -> None:
+            while not has_ended.is_set():
+                if await self._step("the stop", self._deps.service.shut_down) is not False:
+                    return
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(RETRY_SECONDS):
+                        await has_ended.wait()
+
+        self._stopped_at = time.time()
+        if self._shutting_down is None or self._shutting_down.done():
+            self._shutting_down = self._spawn(try_until_it_ends(self._has_ended))
+        return self._shutting_down
 
     async def _after_stop(self, run: Run) -> None:
         """Close the ledger's entry if this run of the scheduler has lost nothing.
@@ -148,6 +173,9 @@ class ServiceErrands:
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
         was_short = time.monotonic() - self._started_at < FAILED_START_SECONDS
+        self._has_ended.set()
+        if self._shutting_down is not None:  # Its last attempt must not meet the next scheduler.
+            await asyncio.wait([self._shutting_down])
         await self._step("the step after a stop", service.after_stop)
         saved = await self._last_save(began, ended)
         never_answered = 0 < self.unanswered == ledger.newest.serial and not self.unrepaired
@@ -176,7 +204,7 @@ class ServiceErrands:
 
     async def _before_start(self, run: Run, ran: CommandFinished) -> None:
         ledger = self._deps.ledger
-        known = ledger.newest
+        known, self._has_ended = ledger.newest, asyncio.Event()
         is_open = known.serial != 0 and not known.is_closed
         self.follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
         plan = await self._plan(known.next_id)
