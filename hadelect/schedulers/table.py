@@ -112,7 +112,9 @@ def recipe_named(text: str) -> Recipe:
 def recipe_in(settings: Settings) -> Recipe:
     """Return the recipe of the program that this configuration runs. Raises SetupError."""
     program = settings.text(settings.controllee)
-    module = next((one for one in MODULES if one.started == Path(program).name), None)
+    name = Path(program).name
+    known = (one for one in MODULES if name in (one.started, one.program.wrapper))
+    module = next(known, None) if name else None
     return module.recipe() if module else Recipe(program)
 
 
