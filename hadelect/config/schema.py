@@ -101,7 +101,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_LEASE_DURATION", SECONDS, "3", "how long authority lasts after an acknowledged Alive, and the silence after which a leader is suspected; at least 4 heartbeats, in mode majority at most 15; default in mode lock: HTCondor's HA_LOCK_HOLD_TIME, if that is set", 0.1, 3600, change=LIVE, equal=True),
     Variable("HAD_LEASE_MARGIN", SECONDS, "", "SIGKILL is due this long before authority ends; default: a sixth of the lease, and at least 0.25 if the lease is above 0.5; in modes majority and lock never below a sixth", 0.001, 1800, change=LIVE, equal=True),
     # The scheduler.
-    Variable("HAD_SCHEDULER", TEXT, "", "slurm: hadelect checks that users are served, and repairs the state after an unplanned end; the probe is then built in, with an interval and a timeout of 40 unless these are set"),
+    Variable("HAD_SCHEDULER", TEXT, "", "slurm or torque: hadelect checks that users are served, and repairs the state after an unplanned end; the probe is then built in, with an interval and a timeout of 40 unless these are set"),
     Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "name of the scheduler, <X> below", change=NEVER, equal=True),
     Variable("<X>", TEXT, "", "path of the scheduler's program (default for NEGOTIATOR: $(SBIN)/condor_negotiator)", change=NEXT_START),
     Variable("<X>_ARGS", ARGUMENTS, "", "its arguments, as condor_master reads them; it must stay in the foreground", change=NEXT_START),
