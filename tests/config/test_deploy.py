@@ -39,10 +39,11 @@ def test_slurm(tmp_path: Path) -> None:
 def test_pbs(tmp_path: Path, file: str) -> None:
     """Both examples for pbs_server, on a head node where everything is installed."""
     (tmp_path / "server_priv").mkdir()
+    (tmp_path / "pbs_server").touch(0o755)
     installed = [
         "HAD_MEMBER=head1:51450",
         f"PBS_HOME={tmp_path}",
-        f"LIBEXEC={DEPLOY}/pbs",
+        f"PBS_SERVER={tmp_path}/pbs_server",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
     config = load(DEPLOY / "pbs" / file, installed, {})
@@ -50,12 +51,11 @@ def test_pbs(tmp_path: Path, file: str) -> None:
     assert not not_shared
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
-    no_qstat = subprocess.run(dict(config.errands)["CHECK"].argv, env={"PATH": "/"}, check=False)
-    assert no_qstat.returncode == 3
+    assert (config.scheduler, config.errands) == ("torque", ())
 
 
 def test_sigterm_becomes_qterm(tmp_path: Path) -> None:
-    """The stand-ins: a server that only qterm ends, with its own exit code."""
+    """Configurations of earlier releases name this wrapper. Only qterm ends the stand-in."""
     os.mkfifo(tmp_path / "orders")
     (tmp_path / "qterm").write_text(f'#!/bin/sh\necho "$*" > {tmp_path}/orders\n')
     (tmp_path / "qterm").chmod(0o755)

@@ -1,14 +1,17 @@
 """What `hadelect init` reads in each scheduler's own files."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from hadelect.config.load import load
 from hadelect.config.model import CheckSpec
+from hadelect.schedulers import torque
 from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.state_faults import crowded_state
+from hadelect.schedulers.table import recipe_in
 from hadelect.setup.pool import settings_in
 from tests.setup.conftest import WITNESS, Machine
 
@@ -94,6 +97,37 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
 def test_slurm_conf_must_name_the_address(machine: Machine, address, is_advised):
     report = machine.report("--scheduler", "slurm", "--address", f"{address}/24")
     assert any(one.startswith("SlurmctldHost") for one in commands(report)) == is_advised
+
+
+def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machine, home: Path):
+    (home / "server_name").write_text("127.0.0.1:15011\n")
+    printed = commands(machine.report("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2"))
+    config = load(machine.conf)
+    assert (config.scheduler, config.errands) == ("torque", ())
+    assert config.controllee.argv[0] == str(home / "pbs_server")
+    assert f"echo 127.0.0.1:15011,10.77.0.2:15011 > {home}/server_name" in printed
+    assert not [command for command in printed if command.startswith("qmgr")]
+    (home / "mom_priv").mkdir()
+    (home / "mom_priv/config").write_text("$pbsserver old\n$logevent 255")
+    (tell_mom,) = [command for command in printed if "mom_priv" in command]
+    subprocess.run(["sh", "-ec", tell_mom], check=True)
+    assert (home / "mom_priv/config").read_text() == (
+        "$logevent 255\n$pbsserver 127.0.0.1:15011\n$pbsserver 10.77.0.2:15011\n"
+    )
+
+
+@pytest.mark.parametrize("name", ["pbs.example.org", ""])
+def test_torque_knows_a_service_address_by_its_name(machine: Machine, home, monkeypatch, name):
+    monkeypatch.setattr(torque.recipe, "name_of", lambda _: name)
+    report = machine.report("--scheduler", "torque", *ADDRESS)
+    assert f"qmgr -c 'set server managers += root@{name or 'NAME'}'" in commands(report)
+    assert f"echo {name or 'NAME'} > {home}/server_name" in commands(report)
+    assert any("It is NAME" in step["text"] for step in report["steps"]) == (not name)
+
+
+def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: Path):
+    settings = settings_in("HAD_CONTROLLEE = PBS\nPBS = /usr/share/hadelect/pbs/pbs-server\n", home)
+    assert recipe_in(settings).example == "pbs"
 
 
 def test_slurm_needs_an_address(machine: Machine):

@@ -18,14 +18,16 @@ from tests.schedulers.test_slurm_service import CONF, Head
 
 
 class Leader:
-    def __init__(self, home):
-        self.state, head = State(home), Head(home / "head")
-        head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
+    def __init__(self, home, service=None):
+        if service is None:
+            self.state, head = State(home), Head(home / "head")
+            head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
+            service = head.service
         self.heard, self._ran = [], []
         self.ledger = Ledger(home, self.heard.append)
         (home / "history").touch()
         deps = ErrandDeps(
-            head.service,
+            service,
             self.ledger,
             self.heard.append,
             publish=lambda: None,

@@ -1,0 +1,196 @@
+"""Keeps TORQUE from giving a job id twice, and finds the jobs that an unplanned end has lost.
+
+For each `qsub`, pbs_server saves the next id in serverdb, then the script, and then the job. Only
+then does it answer. So a crash loses nothing, but a copy that lags and a power cut do.
+
+1. Before a start that may lack the last jobs, the next id is raised above all that may have been
+   given. TORQUE has no limit from which to derive that margin.
+2. A copy may have the raised id of a job, and lack the job. So the void ids begin after the last
+   job that the state has, or whose end is in the accounting log.
+3. A job is named if its file is damaged, or if only its script has arrived.
+"""
+
+import contextlib
+import itertools
+import os
+import re
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+from xml.sax.saxutils import unescape
+
+from hadelect.schedulers.machine import MB, read_below
+from hadelect.schedulers.service import Counter, LostJob, StartPlan
+from hadelect.schedulers.torque import repair
+from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
+
+T = TypeVar("T")
+IDS = 100_000_000  # Then the ids begin again at 0, unless TORQUE was built with maxint-jobids.
+MARGIN = 10_000  # This allows 300 jobs a second in the half minute that nobody may know of.
+RECENT_SECONDS = 60  # A file that is older than serverdb by more was not being written.
+MOST_NAMED = 500  # The history has room for this many lost jobs.
+KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
+NAMING_SECONDS = (
+    5.0  # On a slow disk, the search for lost jobs must not delay the start for longer.
+)
+NUMBER = re.compile(r"\d+")
+ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)  # Ended, deleted or aborted.
+OWNER = re.compile(r"<Job_Owner\b[^>]*>([^<@]+)")
+DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)")
+
+
+def later(one: int, other: int) -> int:
+    """0 stands for no id."""
+    low, high = sorted((one, other))
+    has_begun_again = low > 0 and high < IDS and high - low > IDS - IDS // 10
+    return low if has_begun_again else high
+
+
+def plus(start: int, steps: int) -> int:
+    return (start + steps) % IDS if start < IDS else start + steps
+
+
+def counter_in(state: Path) -> Counter | None:
+    """Return None if the format is unknown. Raises OSError."""
+    with (state / SERVERDB).open("rb") as file:
+        next_id, saved_at = repair.next_id_in(file.read()), os.fstat(file.fileno()).st_mtime
+    return None if next_id is None else Counter(next_id, saved_at, saved_at)
+
+
+@dataclass(slots=True)
+class Traces:
+    """What the state has of its jobs, by their ids. The tasks of an array have one id."""
+
+    whole: set[int] = field(default_factory=set)
+    damaged: dict[int, Path] = field(default_factory=dict)
+    scripts: dict[int, Path] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Planner:
+    state: Path  # server_priv.
+    copies: Path  # The scripts of lost jobs are copied to this directory.
+
+    def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        """See `Service.plan_start`. Raises OSError."""
+        deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
+        finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
+        counter = counter_in(self.state) if (self.state / SERVERDB).exists() else None
+        if counter is None:
+            return StartPlan(given, finish, warning=self._warning(given, is_unplanned))
+        saved = counter.next_id
+        numbered = [(int(found[0]), one) for one in files if (found := NUMBER.match(one.name))]
+        used = later(saved, given)
+        limit = plus(used, MARGIN)  # A job beyond it is from before the ids began again.
+        for number in {number for number, _ in numbered if later(number, limit) != number}:
+            used = later(used, plus(number, 1))
+        if used == saved and not is_unplanned:
+            return StartPlan(saved, finish)
+        new, traces = plus(used, MARGIN), self._traces(numbered, counter, deadline)
+        ended = self._ended()
+        void = (_first_void(saved, used, traces.whole, ended), plus(new, -1))
+        lost = {*traces.damaged, *traces.scripts.keys() - traces.whole} - (ended or set())
+        return StartPlan(new, self._command(saved, new), void, self._name(lost, traces, deadline))
+
+    def _warning(self, given: int, is_unplanned: bool) -> str:
+        path = self.state / SERVERDB
+        remedy = f"run `qmgr -c 'set server next_job_number = {plus(given, MARGIN)}'`"
+        if not path.exists():
+            return f"{path} is missing, so job ids are given again; {remedy}" if given else ""
+        risk = "job ids of the last seconds may be given again"
+        return f"the format of {path} is unknown, so {risk}" if is_unplanned else ""
+
+    def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
+        python = (sys.executable, "-I", "-S", repair.__file__)
+        return (*python, str(self.state), str(old_id), str(new_id))
+
+    def _traces(
+        self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
+    ) -> Traces:
+        """Only recent files are read. A file that there is no time to look at counts as whole."""
+        traces, mended = Traces(), set[Path | None]()
+        for number, entry in sorted(files, key=lambda file: -file[0]):
+            path, has_time = Path(entry), time.monotonic() < deadline
+            with contextlib.suppress(OSError):
+                is_recent = has_time and entry.stat().st_mtime > counter.saved_at - RECENT_SECONDS
+                if path.suffix == COPY and (place := repair.place_of(path)):
+                    mended.add(place)
+                    traces.whole.add(number)
+                elif path.suffix == SCRIPT and is_recent:
+                    traces.scripts[number] = path
+                elif path.suffix in (JOB, ARRAY):
+                    is_cut = is_recent and not repair.is_whole(read_below(self.state, path))
+                    if is_cut or (has_time and entry.stat().st_size == 0):
+                        traces.damaged[number] = path
+                    else:
+                        traces.whole.add(number)
+        traces.damaged = {key: path for key, path in traces.damaged.items() if path not in mended}
+        return traces
+
+    def _ended(self) -> set[int] | None:
+        """Return the jobs that have ended lately, or None if there is no accounting log."""
+        logs = sorted((self.state / "accounting").glob("[0-9]" * 8))[-2:]  # Each day has a file.
+        try:
+            return (
+                {int(number) for log in logs for number in ENDED.findall(_end_of(log))}
+                if logs
+                else None
+            )
+        except OSError:
+            return None
+
+    def jobs_between(self, first: int, last: int) -> tuple[LostJob, ...]:
+        """Return the jobs with these void ids, if `state` is a saved copy that still has them."""
+        traces, deadline = Traces(), time.monotonic() + NAMING_SECONDS
+        for entry in repair.job_files(self.state):
+            found = NUMBER.match(entry.name)
+            is_void = found and (int(found[0]) - first) % IDS <= (last - first) % IDS
+            if found and is_void and entry.name.endswith(SCRIPT):
+                traces.scripts[int(found[0])] = Path(entry)
+        return self._name(set(traces.scripts), traces, deadline)
+
+    def _name(self, lost: set[int], traces: Traces, deadline: float) -> tuple[LostJob, ...]:
+        """A full disk costs the copies of the scripts, and nothing else."""
+        with contextlib.suppress(OSError):
+            self.copies.mkdir(mode=0o700, exist_ok=True)
+            for old in self.copies.iterdir():
+                if old.lstat().st_mtime < time.time() - KEPT_SECONDS:
+                    old.unlink()
+        named = _until(deadline + 1, sorted(lost)[:MOST_NAMED])
+        return tuple([self._lost_job(number, traces) for number in named])
+
+    def _lost_job(self, number: int, traces: Traces) -> LostJob:
+        path, text, script = traces.damaged.get(number) or traces.scripts[number], "", ""
+        for suffix in (JOB, ARRAY, COPY):
+            with contextlib.suppress(OSError):
+                text += read_below(self.state, path.with_suffix(suffix)).decode(errors="replace")
+        with contextlib.suppress(OSError):
+            if content := read_below(self.state, path.with_suffix(SCRIPT)):
+                (self.copies / f"{number}.sh").write_bytes(content)
+                script = str(self.copies / f"{number}.sh")
+        return LostJob(number, _first(OWNER, text), _first(DIRECTORY, text), script)
+
+
+def _first_void(saved: int, used: int, whole: set[int], ended: set[int] | None) -> int:
+    """Without an accounting log, an id below `saved` may belong to a job that has ended well."""
+    known = [number for number in whole | (ended or set()) if later(number, used) != number]
+    after_last = plus(min(known, key=lambda number: (used - number) % IDS), 1) if known else saved
+    return later(after_last, saved) if ended is None else after_last
+
+
+def _end_of(log: Path) -> bytes:
+    with os.fdopen(os.open(log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+        file.seek(max(0, os.fstat(file.fileno()).st_size - 16 * MB))
+        return file.read()
+
+
+def _first(pattern: re.Pattern[str], text: str) -> str:
+    found = pattern.search(text)
+    return unescape(found[found.lastindex or 0]) if found else ""
+
+
+def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
+    return itertools.takewhile(lambda _: time.monotonic() < deadline, items)

@@ -1,0 +1,69 @@
+"""Finds out whether the compute nodes report to this head node, or would after a move.
+
+pbs_mom reports only to the hosts in its $pbsserver lines, and resets a connection from any other.
+"""
+
+import math
+import re
+import time
+from collections.abc import Callable, Iterator
+
+from hadelect.schedulers.machine import Ran
+from hadelect.schedulers.service import Obstacle, Severity
+
+AGAIN_SECONDS = 30.0  # While all is well, a question is repeated only after this time.
+SILENT_SECONDS = 55.0  # pbs_mom reports every 45 s, unless status_update_time is set.
+NODE_SECONDS = 1.0  # A move does not wait for a node that is off.
+SAMPLE = 3  # So many nodes must refuse a standby. One node's fault is not the pool's.
+NODE_STATE = re.compile(r"^(\S+) +([a-z,-]+) *$", re.MULTILINE)
+RELOAD_MOM = "pkill -HUP -ox pbs_mom"  # A restart would lose the exit codes of the running jobs.
+REMEDY = (
+    "give mom_priv/config of every node a $pbsserver line for each head node, and run"
+    f" `{RELOAD_MOM}` there"
+)
+
+
+class Nodes:
+    def __init__(self, run: Callable[..., Ran]) -> None:
+        """`run` runs one of TORQUE's commands."""
+        self._run = run
+        self._reporting: list[str] = []
+        self._silent_since: float | None = None
+        self._listed_at = self._accepted_at = -math.inf
+
+    def list_by(self, *server: str) -> None:
+        """Ask the pbs_server that has just answered. A node that is offline need not report."""
+        if self._reporting and time.monotonic() - self._listed_at < AGAIN_SECONDS:
+            return
+        ran = self._run("pbsnodes", *server, "-l", "all")
+        if ran.code != 0:
+            return
+        nodes = [node for node in NODE_STATE.findall(ran.output) if "offline" not in node[1]]
+        reporting = [name for name, state in nodes if not re.search("down|unknown", state)]
+        self._reporting, self._listed_at = reporting[:SAMPLE], time.monotonic()
+        if reporting or not nodes:
+            self._silent_since = None
+        elif self._silent_since is None:
+            self._silent_since = self._listed_at
+
+    def silent(self) -> Iterator[Obstacle]:
+        """The leader is not moved for this, because all nodes may be off."""
+        since = self._silent_since
+        if since is not None and time.monotonic() - since > SILENT_SECONDS:
+            text = f"no node reports to pbs_server, so no job starts; if the nodes are on, {REMEDY}"
+            yield Obstacle(Severity.NOT_READY, text)
+
+    def refusing(self, *, in_doubt: bool) -> Iterator[Obstacle]:
+        """Ask some nodes that report to the leader whether they accept this standby."""
+        nodes = self._reporting
+        if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):
+            return
+        asked = (
+            self._run("momctl", "-q", "version", "-h", one, seconds=NODE_SECONDS) for one in nodes
+        )
+        if not all(ran.code and "Connection reset" in ran.output for ran in asked):
+            self._accepted_at = time.monotonic()
+            return
+        self._accepted_at = -math.inf
+        text = f"pbs_mom on {nodes[0]} refuses this head node, so no job would start; {REMEDY}"
+        yield Obstacle(Severity.UNABLE, text)

@@ -1,0 +1,53 @@
+"""What its options and the file server_name say about the pbs_server that hadelect runs."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
+from pathlib import Path
+
+from hadelect.config import parser, values
+from hadelect.schedulers.interface import Program
+
+HOME = Path("/var/spool/torque")
+STATE, SERVER_NAME = "server_priv", "server_name"  # Both are in that directory.
+FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "maui": "-d"}
+
+
+class PbsServer(Program):
+    wrapper = "pbs-server"  # This script is in deploy/pbs, for the pools of earlier releases.
+
+    @staticmethod
+    def is_called(name: str) -> bool:
+        return name == "pbs_server"
+
+    @staticmethod
+    def foreground_option(name: str) -> str:
+        return FOREGROUND.get(name, "")
+
+    def advice(self) -> Iterator[str]:
+        if self.started == self.wrapper:
+            yield (
+                f"trqauthd refuses the qterm of {self.wrapper}, so every planned stop refuses jobs"
+                f" until {self.spec.name}_STOP_TIMEOUT is over; start pbs_server without that"
+                " script, and add HAD_SCHEDULER = torque: docs/admin/torque.md"
+            )
+
+    def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
+        return option_in(argv, "d")
+
+    def usual_configurations(self) -> list[Path]:
+        return [HOME]
+
+    def states_in(self, configuration: Path) -> list[Path]:
+        return [configuration / STATE]
+
+
+def option_in(argv: Sequence[str], letter: str) -> str:
+    """Return the last value of this option, or "" if it is not given."""
+    pairs = pairwise([*argv, ""])
+    given = [word[2:] or value for word, value in pairs if word.startswith(f"-{letter}")]
+    return given[-1] if given else ""
+
+
+def servers_in(home: Path) -> list[str]:
+    """Return each HOST or HOST:PORT at which clients look. Raises OSError, ValueError."""
+    return list(values.entries(parser.read_file(home / SERVER_NAME)))

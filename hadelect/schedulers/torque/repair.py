@@ -1,0 +1,85 @@
+"""Repairs server_priv before pbs_server starts: `repair.py DIRECTORY OLD_ID NEW_ID`.
+
+The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
+replication takes its writes for those of pbs_server. It imports nothing of hadelect, to start fast.
+"""
+
+import contextlib
+import os
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+SERVERDB = "serverdb"
+JOB, ARRAY, COPY, SCRIPT = ".JB", ".TA", ".JC", ".SC"  # The endings of a job's files.
+NEXT_ID = re.compile(rb"\A<server_db>\s.*?<nextjobid>(\d+)</nextjobid>", re.DOTALL)
+BOTH_IDS = re.compile(rb"(<(?:nextjobid|next_job_number)>)\d+")
+ARRAY_ID = re.compile(rb"<jobid>\d+\[\]")
+TASK = re.compile(r"^(\d+)-\d+")  # The files of task 3 of array 12 begin with 12-3.
+
+
+def next_id_in(serverdb: bytes) -> int | None:
+    """Return None if this release does not know the format."""
+    found = NEXT_ID.match(serverdb)
+    return int(found[1]) if found and serverdb.rstrip().endswith(b"</server_db>") else None
+
+
+def is_whole(job: bytes) -> bool:
+    return job.rstrip().endswith(b"</job>")
+
+
+def job_files(state: Path) -> Iterator[os.DirEntry[str]]:
+    """With use_jobs_subdirs, the files are in ten directories below `jobs`."""
+    for name in ("", *"0123456789"):
+        with contextlib.suppress(FileNotFoundError), os.scandir(state / "jobs" / name) as entries:
+            yield from (entry for entry in entries if entry.is_file(follow_symlinks=False))
+
+
+def place_of(copy: Path) -> Path | None:
+    """Return the file that this copy must replace, or None if the copy is of no use.
+
+    pbs_server writes N.JC, deletes N.JB, links N.JC to N.JB, and deletes N.JC. It never reads N.JC,
+    so a crash after the second step loses the job. A job that has been purged has no script.
+    """
+    content = copy.read_bytes()
+    place = copy.with_suffix(ARRAY if ARRAY_ID.search(content) else JOB)
+    script = copy.with_name(TASK.sub(r"\1", copy.name)).with_suffix(SCRIPT)
+    is_saved = place.exists() and is_whole(place.read_bytes())
+    return place if is_whole(content) and script.exists() and not is_saved else None
+
+
+def finish_saves(state: Path) -> None:
+    """A copy of no use is deleted, so that it cannot bring its job back at a later start."""
+    for copy in [Path(entry) for entry in job_files(state) if entry.name.endswith(COPY)]:
+        if place := place_of(copy):
+            sys.stdout.write(f"pbs_server was interrupted while it saved {place}: taking {copy}\n")
+            copy.rename(place)
+        else:
+            copy.unlink()
+
+
+def skip_ids(state: Path, old_id: int, new_id: int) -> None:
+    path = state / SERVERDB
+    content, new = path.read_bytes(), path.with_name(f"{SERVERDB}.new")
+    if next_id_in(content) != old_id:
+        sys.exit(f"{path} has changed since the plan, so no job ids are skipped")
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+    with os.fdopen(os.open(new, flags, 0o600), "wb") as file:
+        file.write(BOTH_IDS.sub(rb"\g<1>%d" % new_id, content))
+        file.flush()
+        os.fsync(file.fileno())
+    new.rename(path)
+
+
+def repair(state: Path, old_id: int, new_id: int) -> None:
+    """A failure of one part does not prevent the other."""
+    try:
+        if old_id != new_id:
+            skip_ids(state, old_id, new_id)
+    finally:
+        finish_saves(state)
+
+
+if __name__ == "__main__":
+    repair(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

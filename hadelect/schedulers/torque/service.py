@@ -1,0 +1,257 @@
+"""TORQUE as its users see it. docs/admin/torque.md says the same for administrators."""
+
+import contextlib
+import re
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from hadelect.config.commands import MODULE_PROBE_SECONDS
+from hadelect.config.errors import printable
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Facts
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.machine import (
+    LONGEST_COMPLAINT,
+    Ran,
+    find_tool,
+    own_unit,
+    room_for,
+    run_tool,
+)
+from hadelect.schedulers.service import (
+    Answer,
+    Counter,
+    LostJob,
+    Obstacle,
+    Service,
+    Severity,
+    StartPlan,
+)
+from hadelect.schedulers.torque import fitness, job_ids
+from hadelect.schedulers.torque.fitness import AUTHORIZER, Daemons
+from hadelect.schedulers.torque.nodes import Nodes
+from hadelect.schedulers.torque.program import SERVER_NAME, STATE, PbsServer, option_in, servers_in
+from hadelect.schedulers.torque.repair import SERVERDB
+
+TOOL_SECONDS = 5.0
+LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
+NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
+LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
+RELEASE, STARTER, NOT_INSTALLED = "release", "starts jobs", "none"  # Of the facts.
+WITH_STDERR = ("/bin/sh", "-c", 'exec "$@" 2>&1', "sh")
+REFUSED = re.compile(r"errno=111\b")
+# A command says one of these if pbs_server refuses the connection, or is silent.
+NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
+SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
+
+
+class TorqueService(Service):
+    def __init__(self, config: Callable[[], Config]) -> None:
+        super().__init__(config)
+        self._daemons = Daemons()
+        self._release = ((0, 0), "")  # The program's inode and time, and its release.
+        self._begin_run()
+
+    def _begin_run(self) -> None:
+        """Forget what the last pbs_server on this member has said."""
+        self._has_served = False
+        self._settings: dict[str, str] = {}
+        self._nodes = Nodes(self._run)
+
+    # --- TORQUE's files and tools ---
+
+    @property
+    def _program(self) -> PbsServer:
+        config = self._config()
+        argv = config.witnessed_argv or config.controllee.argv or ("pbs_server",)
+        return PbsServer(replace(config.controllee, argv=argv))
+
+    @property
+    def _home(self) -> Path:
+        return self._program.configurations()[0]
+
+    @property
+    def _patience(self) -> float:
+        return self._config().check.timeout or MODULE_PROBE_SECONDS
+
+    def _servers(self) -> list[str]:
+        try:
+            return servers_in(self._home)
+        except (OSError, ValueError):
+            return []
+
+    def _own_server(self) -> str:
+        """Return how a client names the pbs_server of this member, and no other one."""
+        named = option_in(self._program.argv, "p") or next(iter(self._servers()), "")
+        port = re.search(r"(?:^|:)(\d+)$", named)
+        return f"localhost:{port[1]}" if port else "localhost"
+
+    def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> Ran:
+        """TORQUE's commands name the cause of a failure before their last line, so we read all."""
+        program = self._program
+        argv = (*WITH_STDERR, find_tool(tool, program.argv[0]) or tool, *words)
+        ran = run_tool(argv, seconds, program.environ)
+        if ran.code is None:
+            return Ran(None, complaint=f"{tool} did not end within {seconds:g} s")
+        lines = [line for line in ran.output.splitlines() if line and "Unknown error" not in line]
+        return Ran(ran.code, ran.output, printable("".join(lines[-1:]))[:LONGEST_COMPLAINT])
+
+    # --- Are users served? ---
+
+    def ask(self, *, leads: bool) -> Answer:
+        """The leader asks its own pbs_server. The others look for it as their users do."""
+        ran = self._stat_of_own_server() if leads else self._stat()
+        settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
+        if ran.code != 0 or "server_state" not in settings:
+            return self._failure(ran)
+        if settings["server_state"].startswith("Terminating"):
+            because = "pbs_server has had a SIGTERM, and refuses jobs; run `hadelect restart`"
+            return Answer(Outcome.FAILED, because, is_ending=True)
+        if self._are_jobs_locked(f"@{self._own_server()}" if leads else ""):
+            return Answer(Outcome.FAILED, "`qstat -B` works, but `qstat` for a job does not end")
+        if leads:
+            self._has_served, self._settings = True, settings
+        if not self._config().witness:
+            self._nodes.list_by(*(("-s", self._own_server()) if leads else ()))
+        return Answer(Outcome.DONE)
+
+    def _stat(self, *server: str) -> Ran:
+        return self._run("qstat", "-B", "-f", *server, seconds=self._patience)
+
+    def _are_jobs_locked(self, server: str) -> bool:
+        """`qstat -B` passes if the list of jobs is locked for ever. "Unknown job" is an answer."""
+        return self._run("qstat", f"0{server}", seconds=self._patience).code is None
+
+    def _stat_of_own_server(self) -> Ran:
+        """The first probe would always fail, and the next one comes only after 40 s."""
+        deadline = time.monotonic() + LISTEN_SECONDS
+        while True:
+            ran = self._stat(self._own_server())
+            is_early = not self._has_served and time.monotonic() < deadline
+            if not (is_early and REFUSED.search(ran.complaint)):
+                return ran
+            time.sleep(RETRY_SECONDS)
+
+    def _failure(self, ran: Ran) -> Answer:
+        if AUTHORIZER not in self._daemons.look():
+            return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles()).text)
+        is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
+        because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
+        return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
+
+    # --- Could this member serve? ---
+
+    def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
+        found, state = list(own_unit("pbs_server")), self._home / STATE
+        if self._config().witness:
+            return found
+        found += self._daemons.obstacles()
+        found += self._unknown_to_clients(Severity.NOT_READY if leads else Severity.UNABLE)
+        with contextlib.suppress(FileNotFoundError):
+            found += room_for(state, (state / SERVERDB).stat().st_size)
+        if leads:
+            return [*found, *self._nodes.silent(), *self._refused_starter()]
+        return [*found, *self._nodes.refusing(in_doubt=in_doubt)]
+
+    def _destination(self) -> fitness.Destination:
+        address, period = self._config().service_address, int(time.monotonic() / NAMES_SECONDS)
+        ip = str(address.interface.ip) if address else ""
+        return fitness.destination_of(tuple(self._servers()), ip, period)
+
+    def _unknown_to_clients(self, severity: Severity) -> Iterator[Obstacle]:
+        if not self._destination().is_here:
+            yield Obstacle(
+                severity,
+                "clients would not find pbs_server there; name every head node, or the service"
+                f" address, in {self._home / SERVER_NAME} of every machine, and restart trqauthd",
+            )
+
+    def _refused_starter(self) -> Iterator[Obstacle]:
+        """The leader is not moved for this, because its successor would have the same managers."""
+        name = self._destination().address_name if self._settings else ""
+        starter = fitness.starter_among(self._daemons.look())
+        if name and starter and not fitness.may_start_jobs(name, self._settings):
+            yield Obstacle(
+                Severity.NOT_READY,
+                f"pbs_server refuses {starter} at the service address, so no job starts; run"
+                f" `qmgr -c 'set server managers += root@{name}' localhost` there",
+            )
+
+    def facts(self, *, leads: bool) -> Facts:
+        """An upgrade under a running pbs_server does not change the format that it writes."""
+        running = self._settings.get("pbs_version", "") if leads else ""
+        found = {
+            RELEASE: running or self._installed_release(),
+            SERVER_NAME: ",".join(self._servers()),
+            STARTER: fitness.starter_among(self._daemons.look()),
+        }
+        return tuple([(name, value) for name, value in found.items() if value])
+
+    def _installed_release(self) -> str:
+        """Ask `qstat`, because `pbs_server --version` would look like a second scheduler."""
+        try:
+            found = Path(self._program.argv[0]).stat()
+        except OSError:
+            return NOT_INSTALLED
+        if (identity := (found.st_ino, found.st_ctime_ns)) != self._release[0]:
+            named = re.search(r"[Vv]ersion: (\S+)", self._run("qstat", "--version").output)
+            self._release = (identity, named[1]) if named else ((0, 0), "")
+        return self._release[1]
+
+    def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
+        ours, theirs = dict(own), dict(leaders)
+        our_release, their_release = ours.get(RELEASE, ""), theirs.get(RELEASE, "")
+        if our_release == NOT_INSTALLED:
+            return f"{self._program.argv[0]} is missing; install the TORQUE of {leader}"
+        if () < _series(our_release) < _series(their_release):
+            return (
+                f"its TORQUE {our_release} may not read the state that TORQUE {their_release}"
+                f" writes on {leader}; install that release"
+            )
+        if SERVER_NAME in theirs and ours.get(SERVER_NAME) != theirs[SERVER_NAME]:
+            return (
+                f"its {self._home / SERVER_NAME} differs from that of {leader}, so a move would"
+                " change the job ids; give all machines the same file, and restart trqauthd"
+            )
+        if STARTER in theirs and STARTER not in ours:
+            return fitness.missing(theirs[STARTER], "no job starts").text
+        return ""
+
+    # --- A stop ---
+
+    def shut_down(self) -> bool:
+        """After SIGTERM, pbs_server would refuse jobs, and go on until no job runs.
+
+        trqauthd refuses a client in the PID namespace of pbs_server, so no wrapper can do this.
+        """
+        ran = self._run("qterm", "-t", "quick", self._own_server())
+        return ran.code == 0 or AUTHORIZER not in self._daemons.look()
+
+    # --- After an unplanned end ---
+
+    def counter(self) -> Counter | None:
+        try:
+            return job_ids.counter_in(self._home / STATE)
+        except OSError:
+            return None
+
+    def later_id(self, one: int, other: int) -> int:
+        return job_ids.later(one, other)
+
+    def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        self._begin_run()
+        planner = job_ids.Planner(self._home / STATE, self._config().state_dir / LOST_JOBS)
+        return planner.plan(given, is_unplanned=is_unplanned)
+
+    def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
+        for serverdb in copy.glob(f"*/{SERVERDB}"):
+            planner = job_ids.Planner(serverdb.parent, self._config().state_dir / LOST_JOBS)
+            yield from planner.jobs_between(*void)
+
+
+def _series(release: str) -> tuple[int, ...]:
+    """Return (6, 1) for 6.1.3, or nothing if the release has no number."""
+    found = re.match(r"(\d+)\.(\d+)", release)
+    return (int(found[1]), int(found[2])) if found else ()

@@ -1,0 +1,290 @@
+"""What the TORQUE module makes of a stand-in for TORQUE's daemons and commands."""
+
+import contextlib
+import ipaddress
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ServiceAddress
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Outcome
+from hadelect.runtime.net.wire import put_facts, take_facts
+from hadelect.schedulers import machine
+from hadelect.schedulers.recipe import deploy
+from hadelect.schedulers.service import Severity
+from hadelect.schedulers.table import advice_on, service_of, wrong_module
+from hadelect.schedulers.torque import fitness, nodes, service
+from tests.configs import config_in
+from tests.e2e.lab import until
+from tests.schedulers import torque_stand_in
+
+ME = Address("localhost:1", "localhost", 1)
+PROGRAMS = ("pbs_server", "pbs_sched", "trqauthd", "qstat", "qsub", "qterm", "pbsnodes", "momctl")
+
+
+class Head:
+    """The module sees only the processes that this head node has started."""
+
+    def __init__(self, home: Path):
+        self.home, self.state, self.daemons = home, home / "server_priv", {}
+        for name in ("bin", "proc", "units/multi-user.target.wants", "server_priv/jobs"):
+            (home / name).mkdir(parents=True)
+        text = f"#!{sys.executable} -IS\n{Path(torque_stand_in.__file__).read_text()}"
+        for name in PROGRAMS:
+            (home / "bin" / name).write_text(text)
+            (home / "bin" / name).chmod(0o755)
+        files = {"server_name": "localhost\n", "nodes": "n1  free\n", "managers": ""}
+        files |= {"running": "", "refusing": ""}
+        for name, text in files.items():
+            (home / name).write_text(text)
+        (self.state / "serverdb").write_text(torque_stand_in.SERVERDB.format(100))
+        spec = ControlleeSpec("PBS_SERVER", (str(home / "bin/pbs_server"), "-D", "-d", str(home)))
+        config = config_in(home, ME, (ME,))
+        self.config = replace(
+            config, controllee=spec, scheduler="torque", check=CheckSpec(timeout=40)
+        )
+        self.service = service_of(lambda: self.config)
+
+    def start(self, *names):
+        for name in names:
+            daemon = subprocess.Popen([self.home / "bin" / name], stdout=subprocess.PIPE)
+            self.daemons[name] = daemon
+            with daemon.stdout:
+                assert daemon.stdout.readline() == b"up\n"
+            (self.home / "proc" / str(daemon.pid)).symlink_to(f"/proc/{daemon.pid}")
+
+    def kill(self, *names):
+        for name in names:
+            self.daemons[name].kill()
+            self.daemons.pop(name).wait()
+
+    def run(self, *words):
+        argv = [self.home / "bin" / words[0], *words[1:]]
+        return subprocess.run(argv, capture_output=True, text=True, check=False)
+
+    def obstacles(self, *, leads=True):
+        return self.service.obstacles(leads=leads, in_doubt=False)
+
+    def differs_from(self, **facts):
+        own = self.service.facts(leads=False)
+        leaders = take_facts(put_facts(tuple((dict(own) | facts).items())))
+        return self.service.difference(own, leaders, "head2")
+
+
+@contextlib.contextmanager
+def head_in(home, monkeypatch):
+    head = Head(home)
+    monkeypatch.setattr(fitness, "PROCESSES", home / "proc")
+    monkeypatch.setattr(machine, "UNITS", home / "units")
+    monkeypatch.setattr(machine, "WARN_FACTOR", 1)
+    fitness.destination_of.cache_clear()
+    try:
+        head.start("trqauthd", "pbs_sched", "pbs_server")
+        assert head.service.ask(leads=True).outcome is Outcome.DONE
+        yield head
+    finally:
+        head.kill(*head.daemons)
+
+
+@pytest.fixture
+def head(tmp_path, monkeypatch):
+    with head_in(tmp_path / "head", monkeypatch) as head:
+        yield head
+
+
+def test_a_healthy_head_node_has_no_obstacle(head):
+    assert head.obstacles() == head.obstacles(leads=False) == []
+    assert head.service.ask(leads=False).outcome is Outcome.DONE
+    assert not head.differs_from()
+
+
+@pytest.mark.parametrize("leads", [True, False])
+def test_a_server_that_refuses_the_connection_has_failed(head, leads):
+    head.kill("pbs_server")
+    answer = head.service.ask(leads=leads)
+    assert answer.outcome is Outcome.FAILED
+    assert "Connection refused" in answer.because
+
+
+def test_the_first_question_waits_until_the_server_listens(head, monkeypatch):
+    head.kill("pbs_server")
+    head.service.plan_start(100, is_unplanned=False)
+    (head.home / "recovering").touch()
+    head.start("pbs_server")
+    waits = SimpleNamespace(
+        monotonic=lambda: 0, sleep=lambda _: (head.home / "recovering").unlink(missing_ok=True)
+    )
+    monkeypatch.setattr(service, "time", waits)
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+
+
+def test_a_terminating_server_serves_nobody_although_qstat_succeeds(head):
+    head.daemons["pbs_server"].terminate()
+    assert (head.run("qsub").returncode, head.run("qstat", "-B").returncode) == (214, 0)
+    answer = head.service.ask(leads=False)
+    assert (answer.outcome, answer.is_ending) == (Outcome.FAILED, True)
+
+
+def test_a_server_whose_jobs_are_locked_has_failed(head):
+    head.config = replace(head.config, check=CheckSpec(timeout=2, is_tuned=True))
+    (head.home / "deadlock").touch()
+    assert head.service.ask(leads=True).outcome is Outcome.FAILED
+
+
+def test_pbs_server_is_not_blamed_for_trqauthd(head):
+    head.kill("trqauthd")
+    answer, (obstacle,) = head.service.ask(leads=True), head.obstacles()
+    assert (answer.outcome, answer.because) == (Outcome.UNKNOWN, obstacle.text)
+    assert obstacle.severity is Severity.UNABLE
+    assert "systemctl restart trqauthd" in obstacle.text
+    assert head.service.shut_down(), "another attempt would only delay the stop"
+
+
+def test_a_standby_looks_for_the_server_as_its_users_do(head):
+    """Its trqauthd has read an old server_name."""
+    head.kill("trqauthd")
+    (head.home / "server_name").write_text("old\n")
+    head.start("trqauthd")
+    (head.home / "server_name").write_text("localhost\n")
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+    assert head.service.ask(leads=False).outcome is Outcome.FAILED
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+def test_pbs_sched_must_go_on_running(head, number):
+    assert not head.obstacles()
+    head.daemons["pbs_sched"].send_signal(number)
+    (obstacle,) = until(head.obstacles, 30, lambda: "it is not missed")
+    assert (obstacle.severity, obstacle.text[:22]) == (Severity.UNABLE, "pbs_sched does not run")
+
+
+def test_jobs_may_be_started_from_another_host(head):
+    """Unless a unit is enabled here, or the leader has such a daemon."""
+    head.kill("pbs_sched")
+    assert not head.obstacles()
+    assert "maui does not run" in head.differs_from(**{service.STARTER: "maui"})
+    (head.home / "units/multi-user.target.wants/moab.service").touch()
+    assert "moab does not run" in head.obstacles()[0].text
+
+
+@pytest.mark.parametrize(
+    ("listed", "is_silent"),
+    [
+        ("n1  down\nn2  down,job-exclusive\nn3  offline\n", True),
+        ("n1  down\nn2  job-exclusive\n", False),
+        ("n1  down,offline\n", False),
+        ("", False),
+    ],
+)
+def test_some_node_must_report(head, monkeypatch, listed, is_silent):
+    monkeypatch.setattr(nodes, "AGAIN_SECONDS", -1)
+    (head.home / "nodes").write_text(listed)
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+    assert not head.obstacles(), "the nodes report some time after a start"
+    monkeypatch.setattr(nodes, "SILENT_SECONDS", -1)
+    assert [one.severity for one in head.obstacles()] == [Severity.NOT_READY] * is_silent
+    assert not head.obstacles(leads=False)
+
+
+@pytest.mark.parametrize(("refusing", "is_unable"), [("n1 n3", True), ("n1", False), ("", False)])
+def test_the_nodes_must_accept_a_standby(head, monkeypatch, refusing, is_unable):
+    monkeypatch.setattr(nodes, "AGAIN_SECONDS", -1)
+    monkeypatch.setattr(nodes, "NODE_SECONDS", 30)
+    (head.home / "nodes").write_text("n1  free\nn2  down\nn3  job-exclusive\n")
+    (head.home / "refusing").write_text(refusing)
+    head.service.ask(leads=False)
+    assert [one.severity for one in head.obstacles(leads=False)] == [Severity.UNABLE] * is_unable
+
+
+@pytest.mark.parametrize(
+    ("managers", "is_refused"), [("", True), ("root@LOCALHOST", False), ("root@*", False)]
+)
+def test_root_at_the_service_address_must_be_a_manager(head, monkeypatch, managers, is_refused):
+    monkeypatch.setattr(fitness, "name_of", lambda _: "localhost")
+    address = ServiceAddress(ipaddress.ip_interface("127.0.0.1/8"), "")
+    head.config = replace(head.config, service_address=address)
+    (head.home / "managers").write_text(managers)
+    head.service.ask(leads=True)
+    remedy = "qmgr -c 'set server managers += root@localhost'"
+    assert [remedy in one.text for one in head.obstacles()] == [True] * is_refused
+
+
+def test_server_name_must_lead_to_this_member(head, monkeypatch):
+    monkeypatch.setattr(fitness, "own_addresses", frozenset)
+    (head.home / "server_name").write_text("192.0.2.1,192.0.2.2:15001\n")
+    assert [one.severity for one in head.obstacles(leads=False)] == [Severity.UNABLE]
+    assert [one.severity for one in head.obstacles()] == [Severity.NOT_READY]
+
+
+@pytest.mark.parametrize(
+    ("facts", "text"),
+    [
+        ({"release": "6.1.9"}, ""),
+        ({"release": "5.1.3"}, ""),
+        ({"release": "master"}, ""),
+        ({"release": "7.0.1"}, "its TORQUE 6.1.3 may not read"),
+        ({"server_name": "head2,head1"}, "server_name differs"),
+    ],
+)
+def test_what_must_fit_the_leader(head, facts, text):
+    difference = head.differs_from(**facts)
+    assert text in difference
+    assert bool(text) == bool(difference)
+
+
+def test_a_standby_without_torque(head):
+    (head.home / "bin/pbs_server").unlink()
+    assert "is missing" in head.differs_from(release="6.1.3")
+
+
+@pytest.mark.parametrize(
+    ("servers", "options", "server"),
+    [
+        ("a,b", (), "localhost"),
+        ("10.0.0.1", (), "localhost"),
+        ("a:15011,b:15011", (), "localhost:15011"),
+        ("a", ("-p", "15021"), "localhost:15021"),
+    ],
+)
+def test_qterm_meets_only_this_members_server(head, servers, options, server):
+    (head.home / "server_name").write_text(servers)
+    (head.home / "bin/qterm").write_text(f'#!/bin/sh\necho "$*" > {head.home}/asked\n')
+    spec = replace(head.config.controllee, argv=(*head.config.controllee.argv, *options))
+    head.config = replace(head.config, controllee=spec)
+    assert head.service.shut_down()
+    assert (head.home / "asked").read_text() == f"-t quick {server}\n"
+
+
+def test_a_client_in_a_pid_namespace_is_refused(head):
+    """That is why no wrapper can stop pbs_server."""
+    inside = ["unshare", "--pid", "--fork"]
+    if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("no PID namespace can be made")
+    qterm = [*inside, head.home / "bin/qterm"]
+    assert b"15008" in subprocess.run(qterm, capture_output=True, check=False).stderr
+    assert head.service.shut_down()
+    assert head.daemons["pbs_server"].wait() == 0
+
+
+def test_a_saved_copy_names_the_jobs_with_void_ids(head, tmp_path):
+    assert [head.run("qsub").returncode for _ in range(2)] == [0, 0]
+    shutil.copytree(head.state, tmp_path / "copy/0.server_priv")
+    head.config = replace(head.config, state_dir=tmp_path)
+    (job,) = head.service.lost_in(tmp_path / "copy", (101, 10_101))
+    assert (job.id, job.user, job.directory) == (101, "alice", "/home/alice/a & b")
+    assert Path(job.script).read_text() == "true\n"
+
+
+def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
+    spec = head.config.controllee
+    wrapped = replace(spec, argv=(str(deploy() / "pbs/pbs-server"), *spec.argv))
+    config = replace(head.config, controllee=wrapped, scheduler="")
+    assert not list(wrong_module(config))
+    assert "without that script" in next(advice_on(config))
+    assert not list(advice_on(head.config))
