@@ -13,6 +13,8 @@ SOAK ?= 3600
 PYTEST ?=
 BENCH ?=
 RPM_PYTHON ?= 3.11
+TORQUE ?=
+export HADELECT_TORQUE = $(abspath $(TORQUE))
 ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
 PYTHON := $(BIN)/python
@@ -77,11 +79,13 @@ test-all: dev check prepare-tests
 	$(PYTHON) -m tests.everything $(PYTEST)
 
 # Debian 13 machines with systemd, HTCondor and Slurm, and the package. Needs root. ROOT is kept between runs.
-# PART=slurm_service runs only tests/real/test_slurm_service.py.
+# PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
+# no package exists: DIR is the DESTDIR of its `make install`.
 test-real: dev
 	scripts/debian-packages $(DEBIAN) $(MACHINES)
 	scripts/debian-root $(ROOT)
 	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
+	@$(if $(TORQUE),,$(if $(filter torque%,$(or $(PART),torque)),echo "The stories of TORQUE were skipped. TORQUE=DIR names its installation."))
 
 # Random faults and deeds of an administrator on such machines, for SOAK seconds. SEED repeats a run.
 # WITH names the scheduler; the default is slurm.

@@ -1,0 +1,99 @@
+"""A cluster of one pbs_server moves to hadelect by the steps that `init` prints. Then come faults.
+
+The first pool shares server_priv in mode `lock`, and its clients have a list of the head nodes, as
+with `pbs_server --ha`. The second one replicates server_priv, and has a service address.
+"""
+
+import pytest
+
+from tests.real import manual
+from tests.real.machines import on_all
+from tests.real.torque import HOME, INSTALLATION, NOT_INSTALLED
+from tests.real.torque_faults import FAULTS, LOCK, REPLICATED, judged_pool, no_loss_is_reported
+
+pytestmark = pytest.mark.skipif(not INSTALLATION, reason=NOT_INSTALLED)
+
+TRIALS = {"power_loss": 3, "handover": 3}
+NAMED = {fault.name: fault for fault in FAULTS}
+# Without a service address, clients wait for a head node that is off.
+LOCK_WITHIN = {"handover": 30, "crash_in_a_save": 30, "power_loss": 75}
+OF_EARLIER_RELEASES = f"""
+PBS_SERVER      = {manual.DEPLOY}/pbs/pbs-server
+PBS_SERVER_ARGS = /usr/local/sbin/pbs_server -D -d {HOME}
+PBS_SERVER_CHECK          = "/bin/sh -c 'qstat -B localhost || exit 3'"
+PBS_SERVER_CHECK_INTERVAL = 40
+PBS_SERVER_CHECK_TIMEOUT  = 40
+HAD_SCHEDULER =
+"""
+
+
+class Stories:
+    """The machines of one class are removed before those of the next one are made."""
+
+    command: str
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def judge(cls, root, package, tmp_path_factory):
+        with judged_pool(tmp_path_factory.mktemp("torque"), root, package, cls.command) as judge:
+            yield judge
+
+    @pytest.fixture
+    def cluster(self, judge):
+        """A story that fails shows the journals of these machines."""
+        yield judge.cluster
+        judge.thin_out()
+
+    def test_a_drill(self, judge, cluster):
+        with judge.fault([], may_lose=False), cluster.a_job_runs_on(), no_loss_is_reported(judge):
+            print(cluster.heads[0].sh("hadelect drill --yes"))
+
+
+def strike(judge, fault, trials):
+    controllers, outages = judge.cluster.controllers, []
+    for _ in range(trials):
+        with judge.fault(outages, may_lose=fault.may_lose):
+            fault.strike(judge, controllers.leader(), *controllers.standbys())
+        print(f"{fault.name}: {outages[-1]}")
+    return outages
+
+
+class TestLock(Stories):
+    command = LOCK
+
+    @pytest.mark.parametrize("name", LOCK_WITHIN)
+    def test_no_job_is_lost(self, judge, cluster, name):
+        for outage in strike(judge, NAMED[name], 1):
+            assert (outage.unserved <= LOCK_WITHIN[name], outage.lost) == (True, [])
+
+    def test_no_job_stays_running(self, cluster):
+        cluster.node_works()
+
+    def test_the_wrapper_goes_on_running_until_the_line_is_added(self, judge, cluster):
+        conf = "/etc/hadelect/hadelect.conf"
+
+        def restart():
+            for head in (*cluster.controllers.standbys(), cluster.controllers.leader()):
+                head.sh("hadelect check config; systemctl restart hadelect-had")
+
+        with judge.fault([], may_lose=False):
+            for head in cluster.heads:
+                head.write(conf, head.sh(f"cp {conf} /root/; cat {conf}") + OF_EARLIER_RELEASES)
+            assert "without that script" in cluster.heads[0].sh("hadelect check config")
+            restart()
+        cluster.controllers.leader().sh("pgrep -x pbs-server")
+        with judge.fault([], may_lose=False):
+            on_all(cluster.heads, f"cp /root/hadelect.conf {conf}")
+            restart()
+
+
+class TestReplicated(Stories):
+    command = REPLICATED
+
+    @pytest.mark.parametrize("fault", FAULTS, ids=NAMED)
+    def test_users_are_served_again(self, judge, cluster, fault):
+        outages = strike(judge, fault, TRIALS.get(fault.name, 1))
+        assert max(outage.unserved for outage in outages) <= fault.within
+
+    def test_no_job_stays_running(self, cluster):
+        cluster.node_works()

@@ -1,0 +1,132 @@
+"""A TORQUE cluster as its own manual sets it up: one pbs_server, on the first head node.
+
+HADELECT_TORQUE names what `make install DESTDIR=…` of TORQUE has made, with its default paths and
+its units in usr/lib/systemd/system.
+"""
+
+import contextlib
+import os
+import shutil
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+
+from tests.real.batch import Batch
+from tests.real.machines import Site, on_all
+
+INSTALLATION = os.environ.get("HADELECT_TORQUE", "")
+NOT_INSTALLED = "the stories of TORQUE need its installation: TORQUE=DIR"
+NAMES = ("head1", "head2", "login")  # The last one is also the compute node and the witness.
+HOME = "/var/spool/torque"
+STATE = f"{HOME}/server_priv"
+ADDRESS, ADDRESS_NAME = "10.0.0.100", "pbs.example.org"
+AS_USER = "runuser -u alice --"
+GHOST_SECONDS = 240
+
+INSTALL = f"""
+cp -a --no-preserve=ownership /shared/torque/usr /shared/torque/var /
+echo /usr/local/lib > /etc/ld.so.conf.d/torque.conf; ldconfig
+useradd --create-home --uid 2000 alice
+sed -i 's/^{ADDRESS} .*/{ADDRESS} {ADDRESS_NAME} pbs/' /etc/hosts
+echo head1 > {HOME}/server_name
+systemctl daemon-reload; systemctl enable --now trqauthd
+"""
+SETTINGS = (
+    "set server managers += root@head1.example.org",
+    "set server operators += root@head1.example.org",
+    "set server submit_hosts = login",
+    "set server query_other_jobs = true",
+    "set server keep_completed = 300",
+    "set server mom_job_sync = true",
+    "set server scheduling = true",
+    "create queue batch queue_type = execution, started = true, enabled = true",
+    "set queue batch resources_default.nodes = 1",
+    "set server default_queue = batch",
+    "create node login np = 8",
+)
+
+
+def installation() -> Path:
+    assert INSTALLATION, NOT_INSTALLED
+    directory = Path(INSTALLATION)
+    for name in ("usr/local/sbin/pbs_server", "usr/lib/systemd/system/pbs_server.service"):
+        assert (directory / name).exists(), f"TORQUE={directory} has no {name}"
+    return directory
+
+
+class Cluster(Batch):
+    question = "timeout 5 qstat -B"
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, "pbs_server")
+
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        options = f"{'-h' * is_held} -N {name} -o /dev/null -j oe"
+        return f"cd /home/alice; echo '{script}' | {AS_USER} qsub {options}"
+
+    def jobs(self) -> dict[str, tuple[str, str]]:
+        """Return the id and the state of each job, by its name."""
+        self.answers()
+        rows = map(str.split, self.login.sh("qstat -t 2>/dev/null").splitlines()[2:])
+        return {name: (number, state) for number, name, _, _, state, _ in rows}
+
+    def known_jobs(self, held: Collection[str]) -> set[str]:
+        return {
+            name for name, (_, state) in self.jobs().items() if name not in held or state != "C"
+        }
+
+    def cancel(self, ids: Sequence[int]) -> None:
+        self.login.tried(f"{AS_USER} qdel {' '.join(map(str, ids))}")
+
+    def node_works(self) -> None:
+        """Every job that waits or runs now must end."""
+        active = [name for name, (_, state) in self.jobs().items() if state in "QRE"]
+        self.runs_a_job()
+        self.login.write("/root/active", "".join(f" {name} \n" for name in ["none", *active]))
+        left = "grep -Ff /root/active /root/queue | grep ' [QRE] '"
+        self.login.wait_for(f"qstat -t > /root/queue && ! {left}", GHOST_SECONDS)
+
+    def start(self, *, shares_state: bool) -> None:
+        first, login = self.heads[0], self.login
+        shutil.copytree(installation(), login.site.shared / "torque", symlinks=True)
+        on_all(self.machines, INSTALL)
+        if shares_state:
+            first.sh(f"cp -a {STATE} /shared/")
+            on_all(
+                self.heads, f"echo /shared/server_priv {STATE} none bind >> /etc/fstab; mount -a"
+            )
+        first.sh("/usr/local/sbin/pbs_server -t create -f >/dev/null 2>&1")
+        first.wait_for("qstat -B")
+        for setting in SETTINGS:
+            first.sh(f"qmgr -c '{setting}'")
+        first.sh("qterm")
+        first.wait_for("! pgrep -x pbs_server")
+        first.sh("systemctl enable --now pbs_server pbs_sched")
+        login.write(f"{HOME}/mom_priv/config", "$pbsserver head1\n")
+        login.sh("chmod 1777 /shared; systemctl enable --now pbs_mom")
+        self.answers()
+
+    def answers(self) -> None:
+        self.login.wait_for(self.question)
+
+    def submit(self, script: str, options: str = "") -> str:
+        """Return the job's full id."""
+        name = f"job{next(self.numbers)}"
+        command = self.submission(name, script, is_held=False)
+        return self.login.sh(f"{command} {options}").split()[-1]
+
+    def runs_a_job(self) -> None:
+        mark = f"/shared/done-{next(self.numbers)}"
+        self.submit(f"touch {mark}")
+        self.login.wait_for(f"test -e {mark}", GHOST_SECONDS)
+
+    @contextlib.contextmanager
+    def a_job_runs_on(self) -> Iterator[None]:
+        """A job runs once, through the whole block, and its exit code arrives afterwards."""
+        mark = f"/shared/long-{next(self.numbers)}"
+        job = self.submit(f"echo >> {mark}; until [ -e {mark}.end ]; do sleep 1; done; exit 42")
+        self.login.wait_for(f"test -e {mark} && qstat {job} | grep ' R '", GHOST_SECONDS)
+        yield
+        self.login.sh(f"touch {mark}.end")
+        self.login.wait_for(f"qstat {job} | grep ' C '", GHOST_SECONDS)
+        assert "exit_status = 42" in self.login.sh(f"qstat -f {job}")
+        assert self.login.sh(f"wc -l < {mark}") == "1\n"

@@ -1,0 +1,328 @@
+"""What can happen to a TORQUE pool, and what its administrator does. Each removes its own fault."""
+
+import contextlib
+import os
+import re
+import struct
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.e2e.lab import until
+from tests.real import manual
+from tests.real.faults import Faults, is_degraded, takes_over
+from tests.real.judge import Judge
+from tests.real.machines import Machine, Site, on_all, power_cut, run
+from tests.real.manual import all_ok, among
+from tests.real.slurm_faults import LEAVE, is_refused, no_loss_is_reported
+from tests.real.torque import ADDRESS_NAME, HOME, NAMES, STATE, Cluster, installation
+
+REPLICATED = (
+    "hadelect init --scheduler torque --members head1,head2 --witness login --address 10.0.0.100/24"
+)
+LOCK = "hadelect init --scheduler torque --members head1,head2 --state-is shared"
+
+
+def follow_the_steps(cluster: Cluster, command: str) -> None:
+    """Type what `init` prints, on the machines that it names."""
+    (first, second), login = cluster.heads, cluster.login
+    others = {"head2": second} | ({"login": login} if "--witness" in command else {})
+    printed = manual.init(first, others, manual.typed("torque.md", command))[first]
+
+    def step(machines: list[Machine], *beginnings: str) -> None:
+        on_all(machines, "\n".join(among(printed, one) for one in beginnings))
+
+    if "--address" in command:
+        step([first], "qmgr")
+    step([login], "sed", "pkill -HUP", "printf")
+    step(cluster.heads, "if pgrep", "systemctl disable")
+    step(cluster.machines, "echo", "systemctl restart trqauthd")
+    step(cluster.heads, "systemctl enable pbs_sched")
+    if "--witness" in command:
+        adopt = "hadelect state adopt"
+        first.sh(f"systemctl enable --now hadelect-replication; {among(printed, adopt)}")
+        step(cluster.heads, "systemctl enable --now hadelect-replication hadelect-had")
+        step([login], "systemctl enable --now hadelect-had")
+    else:
+        step(cluster.heads, "systemctl enable --now hadelect-had")
+        first.sh("hadelect certs issue login --client; mv /etc/hadelect/carry/login.json /shared/")
+        login.sh("hadelect init --from /shared/login.json")
+    on_all(cluster.machines, "sync")
+
+
+@contextlib.contextmanager
+def judged_pool(
+    home: Path, root: Path, package: Path, command: str = REPLICATED
+) -> Iterator[Judge]:
+    """Move a cluster of one server to hadelect, and have the judge watch it.
+
+    A job runs through that change, and another one waits.
+    """
+    installation()
+    site = Site(home, root, NAMES)
+    cluster = Cluster(site)
+    with site.running():
+        cluster.start(shares_state=command == LOCK)
+        manual.install(site.machines, package)
+        held = cluster.submit("touch /shared/released", "-h")
+        with cluster.a_job_runs_on():
+            follow_the_steps(cluster, command)
+            all_ok(cluster.heads[0])
+        cluster.login.sh(f"runuser -u alice qrls {held}")
+        cluster.login.wait_for("test -e /shared/released")
+        judge = Judge(cluster, runs_jobs=True)
+        with judge.watching():
+            judge.serves()
+            yield judge
+
+
+FAULTS = Faults()
+fault = FAULTS.fault
+
+
+def ends(head: Machine, pids: list[int]) -> None:
+    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, 75, lambda: "it does not end")
+
+
+def advice_in(machine: Machine, beginning: str) -> str:
+    return re.findall(f"`({beginning}[^`]*)`", machine.sh("hadelect status", code=1))[0]
+
+
+# --- Unplanned ends ---
+
+
+@fault(may_lose=True)
+def power_loss(judge, leader, standby):
+    leader.power_off()
+    takes_over(judge, standby)
+    leader.boot()
+
+
+@fault(may_lose=True, within=90)
+def power_loss_of_both(judge, leader, standby):
+    power_cut([leader, standby])
+    leader.boot()
+    standby.boot()
+
+
+@fault(may_lose=True)
+def cut_cable(judge, leader, standby):
+    leader.cut()
+    takes_over(judge, standby)
+    leader.mend()
+
+
+@fault()
+def crash(judge, leader, standby):
+    """pbs_server saves each job before it answers, so nothing is lost."""
+    leader.sh("pkill -KILL -x pbs_server")
+    judge.is_served_again()
+
+
+@fault(may_lose=True)
+def two_crashes_in_a_row(judge, leader, standby):
+    leader.sh("pkill -KILL -f '[h]adelect.daemon'")
+    takes_over(judge, standby)
+    standby.sh("pkill -KILL -x pbs_server")
+    judge.is_served_again()
+
+
+@fault()
+def crash_in_a_save(judge, leader, standby):
+    """The files are as pbs_server leaves them between its unlink and its link."""
+    cluster = judge.cluster
+    job, array = cluster.submit("true", "-h"), cluster.submit("true", "-h -t 1-2")
+    number, _, server = array.partition("[]")
+    files = f"{job}.JB {number}{server}.TA {number}-2{server}.JB"
+    leader.wait_for(f"cd {STATE}/jobs; ls {files}")
+    interrupt = f"cd {STATE}/jobs; for file in {files}; do mv $file ${{file%.??}}.JC; done"
+    leader.sh(f"pkill -STOP -x pbs_server; {interrupt}; pkill -KILL -x pbs_server")
+    judge.is_served_again()
+    cluster.login.sh(f"qstat {job} '{array}' '{number}[2]{server}'")
+    cluster.controllers.leader().sh(f"cd {STATE}/jobs; ls {files}")
+    cluster.login.sh(f"runuser -u alice qdel {job} '{array}'")
+
+
+# --- The process runs, and nobody is served ---
+
+
+@fault(within=60)
+def stopped_by_a_signal(judge, leader, standby):
+    leader.sh("pkill -STOP -x pbs_server")
+    judge.is_served_again()
+
+
+@fault(within=60)
+def deadlock(judge, leader, standby):
+    """The list of jobs begins with its mutex, which we lock for ever. `qstat -B` still works.
+
+    No debugger is attached, because that would change where the sleeping threads wait.
+    """
+    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox pbs_server)) -gt 20")  # It has answered.
+    pids = leader.pids_of("pbs_server")
+    process = Path(f"/proc/{min(pids)}")
+    offset = run("gdb", "--batch", "-ex", "output/x (long) &alljobs", process / "exe").split()[-1]
+    start = (process / "maps").read_text().partition("-")[0]
+
+    def is_locked() -> bool:
+        with (process / "mem").open("r+b", buffering=0) as memory:
+            os.pwrite(memory.fileno(), struct.pack("i", 2), int(start, 16) + int(offset, 16))
+        return leader.tried("timeout 3 qstat 0@localhost").returncode == 124
+
+    until(is_locked, 30, lambda: "its jobs are not locked")
+    ends(leader, pids)
+    judge.is_served_again()
+
+
+@fault(within=60)
+def sigterm(judge, leader, standby):
+    """pbs_server refuses jobs, and would go on as long as one runs."""
+    pids = leader.pids_of("pbs_server")
+    with judge.cluster.a_job_runs_on(), no_loss_is_reported(judge):
+        leader.sh("pkill -TERM -x pbs_server")
+        ends(leader, pids)
+
+
+@fault(within=60)
+def trqauthd_stops(judge, leader, standby):
+    """`qterm` needs it, too. So pbs_server is killed after PBS_SERVER_STOP_TIMEOUT."""
+    with judge.cluster.a_job_runs_on():
+        leader.sh("systemctl stop trqauthd")
+        takes_over(judge, standby)
+        is_degraded(judge, "trqauthd does not run")
+        leader.sh(advice_in(standby, "systemctl restart"))
+
+
+@fault()
+def pbs_sched_stops(judge, leader, standby):
+    leader.sh("systemctl stop pbs_sched")
+    takes_over(judge, standby)
+    is_degraded(judge, "pbs_sched does not run")
+    leader.sh(advice_in(standby, "systemctl restart"))
+
+
+@fault(may_lose=True)
+def no_node_reports(judge, leader, standby):
+    """The node knows only one head node, as in a cluster of one server.
+
+    A handover is refused. After a failover, `status` says why no job starts.
+    """
+    login, config = judge.cluster.login, f"{HOME}/mom_priv/config"
+    login.sh(
+        f"cp {config} /root/; echo '$pbsserver {leader}' > {config}; systemctl restart pbs_mom"
+    )
+    login.wait_for("pgrep -x pbs_mom && ss -ltn | grep :15003")
+    is_refused(judge, leader, "refuses this head node")
+    leader.sh("pkill -KILL -f '[h]adelect.daemon'")
+    takes_over(judge, standby)
+    is_degraded(judge, "no node reports")
+    login.sh(f"cp /root/config {config}; {advice_in(standby, 'pkill')}")
+
+
+@fault()
+def address_is_no_manager(judge, leader, standby):
+    leader.sh(f"qmgr -c 'set server managers -= root@{ADDRESS_NAME}' localhost")
+    is_degraded(judge, "refuses pbs_sched")
+    leader.sh(advice_in(leader, "qmgr"))
+
+
+@fault()
+def disk_fills_up(judge, leader, standby):
+    """First `status` warns. Then the scheduler moves while its last save still fits."""
+    leader.sh(LEAVE.format(150))
+    leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
+    leader.wait_for(f"{{ {LEAVE.format(25)}; }} 2>/dev/null; ! pgrep -x pbs_server", 75)
+    takes_over(judge, standby)
+    is_degraded(judge, "[Mm]ake room")
+    leader.sh("rm /var/fill*")
+
+
+@fault(within=120)
+def frozen_disk(judge, leader, standby):
+    """Nothing is killed in 90 s, and nothing moves."""
+    pid, disk = min(leader.pids_of("pbs_server")), leader.path("/var")
+    run("fsfreeze", "--freeze", disk)
+    try:
+        thaw = time.monotonic() + 90
+        is_degraded(judge, "")
+        time.sleep(max(0, thaw - time.monotonic()))
+    finally:
+        run("fsfreeze", "--unfreeze", disk)
+    judge.is_served_again()
+    assert pid in leader.pids_of("pbs_server")
+
+
+# --- A standby that could not serve ---
+
+
+@fault()
+def standby_lacks_pbs_sched(judge, leader, standby):
+    standby.sh("systemctl stop pbs_sched")
+    is_refused(judge, leader, "pbs_sched does not run")
+    standby.sh("systemctl start pbs_sched")
+
+
+@fault()
+def standby_has_an_old_server_name(judge, leader, standby):
+    standby.sh(f"cp {HOME}/server_name /root/; echo {leader} > {HOME}/server_name")
+    is_refused(judge, leader, "clients would not find")
+    standby.sh(f"cp /root/server_name {HOME}/; sync")
+
+
+@fault()
+def own_unit_is_enabled(judge, leader, standby):
+    standby.sh("systemctl unmask pbs_server; systemctl enable pbs_server")
+    is_degraded(judge, f"{standby}.*pbs_server.service is enabled")
+    standby.sh("systemctl disable pbs_server; systemctl mask pbs_server; sync")
+
+
+# --- What administrators do ---
+
+
+@fault()
+def handover(judge, leader, standby):
+    with judge.cluster.a_job_runs_on(), no_loss_is_reported(judge):
+        leader.sh("hadelect handover")
+
+
+@fault()
+def drain_and_reboot(judge, leader, standby):
+    with no_loss_is_reported(judge):
+        leader.sh(f"hadelect drain {leader}")
+        leader.reboot()
+
+
+@fault()
+def reboot(judge, leader, standby):
+    with judge.cluster.a_job_runs_on(), no_loss_is_reported(judge):
+        leader.reboot()
+
+
+@fault()
+def restarts(judge, leader, standby):
+    """Each comes before pbs_server listens. They are no failures, so nothing moves."""
+    with judge.cluster.a_job_runs_on(), no_loss_is_reported(judge):
+        leader.sh("for _ in 1 2 3 4; do hadelect restart; done")
+    assert judge.cluster.controllers.leader() is leader
+
+
+@fault()
+def restart_of_the_daemons(judge, leader, standby):
+    with judge.cluster.a_job_runs_on(), no_loss_is_reported(judge):
+        leader.sh(manual.restart())
+
+
+@fault()
+def qterm(judge, leader, standby):
+    pids = leader.pids_of("pbs_server")
+    with no_loss_is_reported(judge):
+        leader.sh("qterm -t quick localhost")
+        ends(leader, pids)
+
+
+@fault()
+def qterm_in_a_pause(judge, leader, standby):
+    with no_loss_is_reported(judge):
+        leader.sh("hadelect pause --reason trial; qterm -t quick localhost")
+        leader.wait_for("! pgrep -x pbs_server")
+        leader.sh("sleep 2; hadelect resume")
