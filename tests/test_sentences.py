@@ -17,6 +17,11 @@ FOREIGN = {
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
         "Duplicate job ?id",
     },
+    "schedulers/torque/nodes.py": {"Connection reset"},  # momctl
+    "schedulers/torque/service.py": {  # qstat
+        "Unknown error",
+        "|[Tt]imed? out|Connection reset|End of File",
+    },
     "cli/targets.py": {"too long"},  # Python
     "runtime/admin/control.py": {"failed to connect"},  # gRPC
     "runtime/admin/health.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0

@@ -39,7 +39,7 @@ TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
 LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
-RELEASE, STARTER, NOT_INSTALLED = "release", "starts jobs", "none"  # Of the facts.
+RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"  # Of the facts.
 WITH_STDERR = ("/bin/sh", "-c", 'exec "$@" 2>&1', "sh")
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
