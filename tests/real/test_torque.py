@@ -74,12 +74,12 @@ class TestLock(Stories):
 
         def restart():
             for head in (*cluster.controllers.standbys(), cluster.controllers.leader()):
-                head.sh("hadelect check config; systemctl restart hadelect-had")
+                head.sh("systemctl restart hadelect-had")
 
         with judge.fault([], may_lose=False):
             for head in cluster.heads:
                 head.write(conf, head.sh(f"cp {conf} /root/; cat {conf}") + OF_EARLIER_RELEASES)
-            assert "without that script" in cluster.heads[0].sh("hadelect check config")
+            assert "without that script" in cluster.heads[0].sh("hadelect check config", None)
             restart()
         cluster.controllers.leader().sh("pgrep -x pbs-server")
         with judge.fault([], may_lose=False):
