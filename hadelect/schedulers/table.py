@@ -60,6 +60,12 @@ def service_of(config: Callable[[], Config]) -> Service | None:
     return module.service(config) if module and module.service else None
 
 
+def append_only_of(config: Config) -> tuple[str, ...]:
+    """Return the base names of the scheduler's journals. There are none without HAD_SCHEDULER."""
+    module = module_named(config.scheduler)
+    return module.append_only if module else ()
+
+
 def wrong_module(config: Config) -> Iterator[str]:
     """Yield why HAD_SCHEDULER cannot work. A witness need not know the scheduler's program."""
     module, argv = module_named(config.scheduler), config.controllee.argv
