@@ -166,7 +166,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("REPLICATION_ARGS", ARGUMENTS, "", "-p PORT: the port of this member's replication daemon, which with its own addresses finds its entry"),
     Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "files and directories that are replicated as one, separated by commas or blanks; the same number in the same order on all members. In mode lock, without replication: a `disable` starts no scheduler where they and the lock are missing"),
     Variable("REPLICATION_INTERVAL", SECONDS, "300", "the whole state is compared this often at the latest, whatever inotify says", 1, DAY, change=LIVE, equal=True),
-    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long; at the latest after five times that, or a second", 0, 60, change=LIVE),
+    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long; at the latest after five times that, or a second; with HAD_SCHEDULER, a line in the scheduler's journal does not wait", 0, 60, change=LIVE),
     Variable("REPLICATION_MAX_LAG", SECONDS, "300", "how much older than the newest known the state may be that a winner starts on when the newest cannot be had; more needs `hadelect state accept --accept-loss`", 0, 7 * DAY, change=LIVE, equal=True),
     Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "how long a planned move waits for the successor to have the last version; also how long a member that has just started waits for the last leader", 1, DAY, change=LIVE),
     Variable("REPLICATION_KEEP", COUNT, "10", "versions that are kept, for `hadelect state restore`: the newest, and older ones ever farther apart, up to more than a day old", 0, 1000, change=LIVE),
