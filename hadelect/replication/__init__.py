@@ -22,6 +22,7 @@ Terms:
     held        the last version that was installed in the live files, or taken of them
     look        a comparison of the live files with the held version
     signature   the result of stat(), to notice a change without reading the file
+    journal     a file to which the scheduler only appends, so that its end is enough to read
     doubtful    an entry of the shadow that must be hashed before it is trusted
     advert      a daemon's status message to its peers
     Word        the sealed envelope of each message on a stream between daemons (proto/)

@@ -31,6 +31,7 @@ from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_s
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.stand_in import HAD_PID
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
+from hadelect.schedulers.table import append_only_of
 from hadelect.supervisor.linux import Notifier
 
 TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a scheduler runs.
@@ -121,7 +122,14 @@ class Process:
         """`started` is called when the daemon has its port, its socket and its store."""
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
-        process = MemberDeps(policy, self._crashed, self._systemd, self._read, self._read_scheduler)
+        process = MemberDeps(
+            policy,
+            self._crashed,
+            self._systemd,
+            self._read,
+            self._read_scheduler,
+            append_only_of(self._prepared.config),
+        )
         try:
             daemon = self._daemon = await Daemon.open(self._prepared, process)
             await daemon.start()

@@ -544,4 +544,80 @@ REPLICATION = (
             "::test_a_new_term_does_not_confirm_writes_that_nobody_has_checked"
         ),
     ),
+    Mutant(
+        "a journal is trusted after another writer has closed it",
+        "replication/watching/journals.py",
+        "if self.is_suspect or self.is_rewritten or",
+        "if self.is_rewritten or",
+        "an edit in the middle of the file reaches no standby",
+        test("replication/test_journals.py::test_another_program_changes_the_middle"),
+    ),
+    Mutant(
+        "a journal is trusted although it changed without growing",
+        "replication/watching/journals.py",
+        " and now.st_ctime_ns == self.ctime_ns",
+        "",
+        "an overwritten byte reaches no standby",
+        test(
+            "replication/test_journals.py::test_the_writer_changes_the_middle_and_appends_nothing"
+        ),
+    ),
+    Mutant(
+        "a journal is trusted although the catalog has another reading of it",
+        "replication/watching/journals.py",
+        " or row.digest != self.digest",
+        "",
+        "after a failed snapshot, the old middle gets a new end",
+        test("replication/test_journals.py::test_a_snapshot_that_fails_forgets_no_suspicion"),
+    ),
+    Mutant(
+        "another file passes for the journal",
+        "replication/watching/journals.py",
+        "if old is None or old.watch != watch:",
+        "if old is None:",
+        "after a compaction, the standby has the old middle",
+        test("replication/test_journals.py::test_another_file_with_the_same_ends_takes_its_name"),
+    ),
+    Mutant(
+        "the ends of a journal are not compared",
+        "replication/store/snapshot.py",
+        "return end if self._may_skip_middle(fd, stat, old) else None",
+        "return end",
+        "a file that was truncated and has grown again keeps its old middle",
+        test("replication/test_journals.py::test_it_is_truncated_and_grows_again"),
+    ),
+    Mutant(
+        "a journal gets a signature although its middle was skipped",
+        "replication/store/snapshot.py",
+        "found, size), (self.side, None))",
+        "found, size), sign)",
+        "a new daemon believes that it knows the content",
+        test("replication/test_journals.py::test_a_new_daemon_finds_it"),
+    ),
+    Mutant(
+        "the last copy skips the middle of a journal",
+        "replication/store/last_writes.py",
+        ", *watches.journals.suspect_all()]",
+        "]",
+        "a planned move loses a write",
+        test("replication/test_journals.py::test_the_last_copy_has_it_even_if_the_file_stays_open"),
+    ),
+    Mutant(
+        "the periodic comparison leaves out a journal that grows",
+        "replication/store/background_comparison.py",
+        "return is_same or self._journals.is_declared(entry)",
+        "return is_same",
+        "a standby keeps a wrong file until the next move",
+        test("replication/test_journals.py::test_the_periodic_comparison_finds_it_and_warns"),
+    ),
+    Mutant(
+        "the comparison runs in the background whatever the role",
+        "core/replication/work.py",
+        "return state.role is Role.STANDBY and is_copy and not live.dirty",
+        "return True",
+        "nobody judges an administrator's unnoticed changes in a pause",
+        test(
+            "core/replication/test_background_comparison.py::test_a_leader_whose_scheduler_has_ended_compares_as_before"
+        ),
+    ),
 )

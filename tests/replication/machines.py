@@ -20,16 +20,18 @@ LEFTOVER = Save("a failover", Concern.LEFTOVER)
 class Member:
     """One machine: its state (a file and a directory), and its store."""
 
-    def __init__(self, path: Path, state: Path | None = None) -> None:
+    def __init__(
+        self, path: Path, state: Path | None = None, journals: tuple[str, ...] = ()
+    ) -> None:
         """`state`: where its files are, if not in its directory."""
-        self.path = path
+        self.path, self.journals = path, journals
         path.mkdir(exist_ok=True)
         self.queue, self.spool = (state or path) / "job_queue", (state or path) / "spool"
         self.lock = path / "state.lock"
         self.store = self.open()
 
     def open(self) -> Store:
-        options = Options(self.lock, keep=3)
+        options = Options(self.lock, keep=3, append_only=self.journals)
         return Store.open(self.path / "replication", [self.queue, self.spool], options)
 
     def reopen(self) -> None:
@@ -104,6 +106,17 @@ def follow(source: Member, target: Member) -> None:
     replicate(source, target)
     while target.store.catch_up():
         pass
+
+
+def compare(member: Member, *, is_written: bool) -> bool:
+    """The periodic comparison; return whether it has reported a live file."""
+    member.store.begin_comparison(is_written=is_written)
+    has_found = False
+    while True:
+        piece = member.store.continue_comparison(0)
+        has_found |= piece.has_found
+        if piece.is_done:
+            return has_found
 
 
 def replace_files(

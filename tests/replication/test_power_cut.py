@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.files import file_tree
+from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
@@ -21,6 +22,7 @@ from tests.replication.machines import Member, replicate, same
 from tests.seeds import few_first
 
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
+JOURNAL = "journal"
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("mkfs.ext4") or not Path("/dev/loop-control").exists(),
@@ -33,7 +35,7 @@ class Machine(Member):
 
     def __init__(self, path: Path, disk: Disk) -> None:
         self.disk = disk
-        super().__init__(path, disk.path)
+        super().__init__(path, disk.path, (JOURNAL,))
 
     def lose_power(self, *, after_commit: bool) -> None:
         """`after_commit`: the journal has the names and times of new files, but no content."""
@@ -58,7 +60,7 @@ class Machine(Member):
 def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Machine, Member]]:
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)  # As after REPLICATION_SETTLE.
     disk = Disk()
-    machine, other = Machine(place / "machine", disk), Member(place / "other")
+    machine, other = Machine(place / "machine", disk), Member(place / "other", journals=(JOURNAL,))
     machine.spool.mkdir()
     machine.queue.write_bytes(b"queue")
     yield machine, other
@@ -169,3 +171,34 @@ def test_power_cuts_as_leader_and_as_standby(
                 machine.lose_power(after_commit=dice.random() < 0.5)
             assert same(machine, other)
             assert not machine.store.look().dirty
+
+
+def append_lines(leader: Member, standby: Member, term: int, dice: random.Random) -> None:
+    """The scheduler keeps its journal open, and syncs only some of its lines."""
+    with (leader.spool / JOURNAL).open("ab", buffering=0) as journal:
+        for _ in range(dice.randint(2, 4)):
+            journal.write(dice.randbytes(dice.choice((1, 100, BLOCK))))
+            if dice.random() < 0.3:
+                os.fsync(journal.fileno())
+            leader.store.snapshot(leader.line_of(term))
+            replicate(leader, standby)
+            assert same(leader, standby)
+
+
+@pytest.mark.parametrize("seed", few_first(range(10), 1))
+def test_a_journal_through_power_cuts(pair: tuple[Machine, Member], seed: int) -> None:
+    """A leader's journal may lose an end that is in a version already, and then grows again."""
+    machine, other = pair
+    dice = random.Random(seed)
+    (machine.spool / JOURNAL).write_bytes(dice.randbytes(5 * BLOCK))
+    os.sync()
+    for term in (1, 3):
+        append_lines(machine, other, term, dice)
+        machine.lose_power(after_commit=dice.random() < 0.5)
+        append_lines(machine, other, term, dice)
+        append_lines(other, machine, term + 1, dice)
+        for _ in range(dice.choice((0, 2, 999))):
+            machine.store.catch_up(0)
+        machine.lose_power(after_commit=dice.random() < 0.5)
+        assert same(machine, other)
+        append_lines(other, machine, term + 1, dice)

@@ -19,6 +19,7 @@ class ReplicaFaults:
     max_lag_ms: Millis = Millis(300_000)
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
+    comparison_ms: Range | None = None  # Of a comparison in the background; None: it is work.
     # The scheduler; times in milliseconds.
     write_ms: Range = (500, 500)  # Between two of its writes; (0, 0): it writes nothing.
     # Work on files.
@@ -72,6 +73,7 @@ def kind(faults: ReplicaFaults) -> ReplicaFaults:
         max_lag_ms=faults.max_lag_ms,
         interval_ms=faults.interval_ms,
         flush_ms=faults.flush_ms,
+        comparison_ms=faults.comparison_ms,
         write_ms=faults.write_ms,
     )
 
@@ -109,7 +111,9 @@ def draw_replication(
 ) -> ReplicaFaults | None:
     """What this day is like for replication; None: without. A large pool would talk too much."""
     faults = draw_replica_faults(dice, kindly=kind in ("harmless", "aimed"))
-    return faults if len(rules) <= LARGEST and dice.random() < share else None
+    if len(rules) > LARGEST or dice.random() >= share:
+        return None
+    return replace(faults, comparison_ms=dice.choice((None, (1, 100), (1, 20_000))))
 
 
 def replicated(rules: tuple[Rules, ...], faults: ReplicaFaults) -> tuple[Rules, ...]:

@@ -301,6 +301,17 @@ class ReplicationDaemon(Sleeper):
     def cancel(self, effect: effects.Cancel) -> None:
         self.files.cancel(effect)
 
+    def compare(self, _: effects.CompareInBackground) -> None:
+        assert self.side.faults.comparison_ms is not None
+        self.world.counters["comparisons in the background"] += 1
+        self.later(self.world.dice.randint(*self.side.faults.comparison_ms), self._compared)
+
+    def _compared(self) -> None:
+        """It also reports files that are as they should be."""
+        dirty, _ = self.side.store.look()
+        if dirty or self.world.dice.random() < 0.2:
+            self.notice.seen()
+
     def announce(self, effect: effects.Announce) -> None:
         self.side.pool.streams.send(self, effect.to, effect.advert)
 
@@ -361,4 +372,5 @@ def rules_of(side: Side) -> ReplicationRules:
         interval_ms=faults.interval_ms,
         max_lag_ms=faults.max_lag_ms,
         flush_ms=faults.flush_ms,
+        compares_in_background=faults.comparison_ms is not None,
     )

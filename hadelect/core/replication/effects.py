@@ -146,6 +146,14 @@ class Cancel:
     id: int
 
 
+@frozen_struct
+class CompareInBackground:
+    """Compare all files with `held`, between the pieces of work. A difference comes as Changed."""
+
+    # `is_written` means that our scheduler runs. Then the files are read, as in a full Snapshot.
+    is_written: bool
+
+
 Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
 
 # --- Messages ---
@@ -244,7 +252,19 @@ class Emit:
     warning: bool = False
 
 
-Effect = Work | Cancel | Announce | Report | ErrandDone | Waive | Answer | Persist | Note | Emit
+Effect = (
+    Work
+    | Cancel
+    | CompareInBackground
+    | Announce
+    | Report
+    | ErrandDone
+    | Waive
+    | Answer
+    | Persist
+    | Note
+    | Emit
+)
 
 
 # --- How the effects of the policy are carried out: one method per effect, one dispatch ---
@@ -270,6 +290,7 @@ class ReplicationEffectHandler(Protocol):
 
     def begin(self, effect: Work) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...
+    def compare(self, effect: CompareInBackground) -> None: ...
     def announce(self, effect: Announce) -> None: ...
     def report(self, effect: Report) -> None: ...
     def errand_done(self, effect: ErrandDone) -> None: ...
@@ -287,6 +308,8 @@ def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> N
                 handler.begin(effect)
             case Cancel():
                 handler.cancel(effect)
+            case CompareInBackground():
+                handler.compare(effect)
             case Announce():
                 handler.announce(effect)
             case Report():

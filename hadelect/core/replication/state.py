@@ -33,6 +33,8 @@ class ReplicationRules:
     # `max_lag_ms` is REPLICATION_MAX_LAG. A start loses more than this only with consent.
     max_lag_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)  # `flush_ms` is REPLICATION_FLUSH_TIMEOUT.
+    # `compares_in_background` means that versions need not wait for the periodic comparison.
+    compares_in_background: bool = False
 
     # The protocol fixes the following times.
     beat_ms: Millis = Millis(500)  # `beat_ms` is the time between two adverts of a leader.

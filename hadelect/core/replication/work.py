@@ -16,6 +16,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lines, provenance, saving
 from hadelect.core.replication.effects import (
     Cancel,
+    CompareInBackground,
     Concern,
     Fetch,
     Install,
@@ -63,10 +64,28 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
     """Begin the next piece, if none is under way and there is one."""
     running = state.job.work
     if running is None:
+        if state.now >= state.live.look_due and may_compare_in_background(rules, state):
+            state.live = replace(state.live, look_due=Millis(state.now + rules.interval_ms))
+            state.do(CompareInBackground(is_written=state.role is Role.WRITING))
         if make := next_work(rules, state):
             begin(state, make)
     elif isinstance(running, Fetch) and state.writes and not state.torn:
         cancel(state)  # A leader needs no fetch, unless its own state is damaged.
+
+
+def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
+    """Return whether the periodic comparison is only a search for writes that nobody has noticed.
+
+    Otherwise its result decides something, such as a break or a repair. Then it is a piece of work.
+    """
+    live, record = state.live, state.provenance
+    is_in_order = live.looked and not (live.missing or record.gap or state.job.failures)
+    if not rules.compares_in_background or state.held is None or not is_in_order:
+        return False
+    if state.role is Role.WRITING:
+        return record.phase is Phase.RUNNING
+    is_copy = record.phase is Phase.COPY and not state.shares_with
+    return state.role is Role.STANDBY and is_copy and not live.dirty
 
 
 def cancel(state: Draft) -> None:

@@ -34,6 +34,7 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
+from hadelect.replication.daemon.comparison_task import ComparisonDeps, ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import (
     CatchUpTask,
@@ -175,6 +176,7 @@ def rules_of(config: Config) -> ReplicationRules:
         interval_ms=_millis(spec.interval),
         max_lag_ms=_millis(spec.max_lag),
         flush_ms=_millis(spec.flush_timeout),
+        compares_in_background=bool(config.scheduler),
     )
 
 
@@ -199,11 +201,13 @@ def local_member_of(prepared: Prepared) -> LocalMember:
     )
 
 
-def options_of(config: Config) -> tuple[Path, tuple[Path, ...], Options]:
+def options_of(
+    config: Config, append_only: tuple[str, ...] = ()
+) -> tuple[Path, tuple[Path, ...], Options]:
     """The arguments of Store.open."""
     spec = config.replication
     assert spec is not None
-    options = Options(config.state_dir / LOCK, spec.keep)
+    options = Options(config.state_dir / LOCK, spec.keep, append_only)
     return config.state_dir / DIRECTORY, spec.roots, options
 
 
@@ -262,6 +266,7 @@ class MemberDeps:
     read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
     # Reads only how the scheduler is run; may raise ConfigError. None = as in the configuration.
     read_scheduler: Callable[[], ControlleeSpec] | None = None
+    append_only: tuple[str, ...] = ()  # The scheduler only appends to the files of these names.
 
 
 class Daemon:
@@ -271,7 +276,8 @@ class Daemon:
     async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
         """Raises StoreError."""
         worker = Worker()
-        store = await worker.do(lambda: Store.open(*options_of(prepared.config)))
+        arguments = options_of(prepared.config, process.append_only)
+        store = await worker.do(lambda: Store.open(*arguments))
         return cls(prepared, process, (worker, store))
 
     def __init__(
@@ -402,6 +408,9 @@ class Daemon:
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
+        self.comparison = ComparisonTask(
+            ComparisonDeps(self.store, self._worker, self.metrics, self.trigger.touch, self._warn)
+        )
         told = self.driver.submit, self._warn, self.state_view.refresh, tools.restart
         self.room_watch = RoomWatch(RoomDeps(self.store, self._worker, *told))
         self.downloads.changed = self.state_view.touch
@@ -428,7 +437,13 @@ class Daemon:
         await self.trigger.start()
         self._watching.set_result(None)
         world = World(
-            self.files, self.peers, self.local, self.note_file, self._emit, self.metrics.late
+            self.files,
+            self.peers,
+            self.local,
+            self.note_file,
+            self._emit,
+            self.metrics.late,
+            self.comparison,
         )
         self.driver.boot(world, found)
         self.note(f"hadelect {__version__}, replication of {self._roots()}")
@@ -438,7 +453,8 @@ class Daemon:
 
     async def run(self) -> int:
         """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
-        own = self.trigger.run(), self.catch_up_task.run(), self.setup.run(), self._pulse()
+        catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
+        own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
         watches = (self.view.run(), self.room_watch.run())
         for part in (self.peers.run(), self.book.keep(), *watches, *own, ending):

@@ -36,6 +36,7 @@ from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.versions import Lineage, Replica, Version, continued
 from hadelect.core.vocabulary import Millis, Term, public_name
+from hadelect.replication.daemon.comparison_task import ComparisonTask
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import (
     EmptyStateError,
@@ -86,6 +87,7 @@ class World:
     note_file: NoteFile
     emit: Callable[[effects.Emit], None]
     late: Callable[[float], None]
+    comparison: ComparisonTask
 
 
 class Driver:
@@ -203,6 +205,9 @@ class Driver:
     def cancel(self, effect: effects.Cancel) -> None:
         self._booted_world.files.cancel(effect)
 
+    def compare(self, effect: effects.CompareInBackground) -> None:
+        self._booted_world.comparison.ask(is_written=effect.is_written)
+
     def announce(self, effect: effects.Announce) -> None:
         self._booted_world.peers.announce(effect.to, effect.advert)
 
@@ -319,15 +324,15 @@ class CatchUpTask:
         """Call after any work on the files."""
         self._wanted.set()
 
-    async def run(self) -> None:
-        """Never returns."""
+    async def run(self, *, scans_all: bool) -> None:
+        """Never returns. Without `scans_all`, the periodic comparison covers the shadow."""
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:
             self._wanted.clear()
             await self._try(self._store.catch_up)
             is_due = time.monotonic() >= survey_at
             if is_due or not await self._is_woken(IDLE_SECONDS):
-                await self._try(partial(self._store.scan_ahead, again=is_due))
+                await self._try(partial(self._store.scan_ahead, again=is_due and scans_all))
                 survey_at = time.monotonic() + SURVEY_SECONDS if is_due else survey_at
                 await self._is_woken(survey_at - time.monotonic())
 
@@ -530,6 +535,7 @@ class FileWork:
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
         self._show_not_copied(tools.store.not_copied)
+        self._report_rot()
         return Snapped(effect.id, line, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:

@@ -15,7 +15,7 @@ from xxhash import xxh3_128_digest
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.room import MOST_RESERVE
 from hadelect.replication.files import disk
-from hadelect.replication.files.catalog import CHUNK, Catalog, Row, Rows
+from hadelect.replication.files.catalog import Catalog, Row, Rows
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import (
     RECENT_NS,
@@ -70,7 +70,7 @@ class KnownBlocks:
 
     seed: int
     since: Callable[[int], tuple[bytes, bytes]]  # Digests and sums from this block on.
-    fresh: OnNewBlock | None = None  # Called for each new block of a file of up to PIECE bytes.
+    fresh: OnNewBlock | None = None  # Called for each new block if up to PIECE bytes are read.
     copy: "Copy | None" = None  # Receives all that is read.
 
 
@@ -92,17 +92,18 @@ class Copy:
 NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
-def pieces(fd: int, size: int, known: KnownBlocks) -> Iterator[Piece]:
-    """Hash an open file up to `size`, or to its end."""
-    if size <= PIECE:
-        if size:
-            yield _hash_piece(fd, 0, size, known, known.since(0))
+def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[Piece]:
+    """Hash an open file from block `first` up to `size`, or to its end."""
+    start = first * BLOCK
+    if size - start <= PIECE:
+        if size > start:
+            yield _hash_piece(fd, start, size - start, known, known.since(first))
         return
     waiting: list[Future[Piece]] = []
     known = replace(known, fresh=None)
     data_at = 0
     try:
-        for at in range(0, size, PIECE):
+        for at in range(start, size, PIECE):
             data_at = next_data(fd, at) if data_at <= at else data_at
             if at + PIECE <= min(data_at, size):
                 while waiting:
@@ -140,10 +141,6 @@ class ExpectedBlocks:
     digests: bytes
     sums: bytes  # Zeros, or too few: not known.
     seed: int
-
-    def part(self, first: int, count: int) -> "ExpectedBlocks":
-        digests = self.digests[first * DIGEST : (first + count) * DIGEST]
-        return replace(self, digests=digests, sums=self.sums[first * SUM : (first + count) * SUM])
 
     def matches(self, data: bytes | memoryview) -> bool:
         """Whether `data` is their content. Uses the cheaper sums where they are known."""
@@ -498,12 +495,8 @@ class Reader:
             return None
         if ref.index < 0 or ref.index + ref.count > blocks_of(row.size):
             return None
-        chunk, at = divmod(ref.index, CHUNK)
-        digests, sums = self.rows.summed(row.file, number, chunk)
-        if at + ref.count > CHUNK:
-            more = self.rows.summed(row.file, number, chunk + 1)
-            digests, sums = digests + more[0], sums + more[1]
-        return ExpectedBlocks(digests, sums, self._seed).part(at, ref.count)
+        digests, sums = self.rows.expected(row.file, number, ref.index, ref.count)
+        return ExpectedBlocks(digests, sums, self._seed)
 
 
 def _split(digests: bytes) -> Iterator[bytes]:

@@ -131,6 +131,10 @@ class Catalog:
     def close(self) -> None:
         self.db.close()
 
+    def expect_many_versions(self) -> None:
+        """Let SQLite's log grow to 16 MB instead of 4 MB, so that it is copied less often."""
+        self.db.execute("PRAGMA wal_autocheckpoint=4000")
+
     def _open(self, roots: list[str]) -> None:
         exists = self.db.execute("SELECT 1 FROM sqlite_master WHERE name = 'state'").fetchone()
         if exists:
@@ -523,6 +527,19 @@ class Rows:
             if len(digests) < CHUNK * DIGEST:
                 return
 
+    def changed_chunks(self, old: Row, base: int, new: Row, number: int) -> Iterable[int]:
+        """The chunks of `new` in version `number` that may differ from those of `old` in `base`.
+
+        The index alone tells, so the digests of the other chunks are not read.
+        """
+        count = -(-blocks_of(new.size) // CHUNK)
+        if count < 2 or old.file != new.file or base > number:
+            return range(count)
+        query = "SELECT chunk FROM chunks WHERE file = ? AND died > ? AND died <= ?"
+        ended = {chunk for (chunk,) in self.db.execute(query, (new.file, base, number))}
+        added = range(blocks_of(old.size) // CHUNK, count)
+        return sorted(chunk for chunk in ended.union(added) if chunk < count)
+
     def replaced(self) -> Iterator[bytes]:
         """Digests of the blocks of older versions where the newest has other ones, or none."""
         after = 0
@@ -545,10 +562,19 @@ class Rows:
         """As chunk(), with the sums of the blocks (blocks.py)."""
         digests, sums = self.db.execute(
             "SELECT digests, sums FROM chunks "
-            "WHERE file = ? AND chunk = ? AND born <= ? AND died > ?",
+            "WHERE file = ? AND chunk = ? AND born <= ? AND died > ? LIMIT 1",
             (file, chunk, number, number),
         ).fetchone() or (b"", b"")
         return digests, sums
+
+    def expected(self, file: int, number: int, first: int, count: int) -> tuple[bytes, bytes]:
+        """The digests and sums of up to 1024 consecutive blocks, which may be in two chunks."""
+        chunk, at = divmod(first, CHUNK)
+        digests, sums = self.summed(file, number, chunk)
+        if at + count > CHUNK:
+            more = self.summed(file, number, chunk + 1)
+            digests, sums = digests + more[0], sums + more[1]
+        return digests[at * DIGEST : (at + count) * DIGEST], sums[at * SUM : (at + count) * SUM]
 
 
 def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
@@ -557,7 +583,7 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
         return
     total = len(want) // DIGEST
     first = None
-    for index in range(total):
+    for index in range(_same_beginning(want, have), total):
         at = index * DIGEST
         same = want[at : at + DIGEST] == have[at : at + DIGEST]
         if first is not None and (same or index - first == limit):
@@ -567,6 +593,12 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
             first = index
     if first is not None:
         yield first, total - first
+
+
+def _same_beginning(want: bytes, have: bytes) -> int:
+    """Return how many digests need no comparison, if the file has only grown. Otherwise 0."""
+    count = max(0, len(have) // DIGEST - 1)
+    return count if want.startswith(have[: count * DIGEST]) else 0
 
 
 # --- Drafts ---
@@ -679,8 +711,9 @@ class Draft:
     def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
         """These chunks of a file are not valid any more."""
         self.db.execute(
-            "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND born = ?",
-            (file, first, last, self.number),
+            # `died` is in the index, so the rows of older versions are not read.
+            "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ? AND born = ?",
+            (file, first, last, ALIVE, self.number),
         )
         self.db.execute(
             "UPDATE chunks SET died = ? WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ?",

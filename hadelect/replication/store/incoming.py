@@ -236,7 +236,11 @@ class IncomingVersion:
     def _plan(self) -> None:
         self._check()
         shadow = self._parts.survey(self._draft.number)
-        self._parts.rot_check.walk(shadow)
+        if self._only_journals_grow(shadow):
+            self._parts.extended.add(shadow.have)
+        else:
+            self._parts.extended.discard(shadow.have)
+            self._parts.rot_check.walk(shadow)
         shadow.preserve(self._parts.packs, self._parts.room.for_pack)
         self._draft.set_line(self.line)
         self._parts.catalog.commit()
@@ -249,6 +253,19 @@ class IncomingVersion:
                 shadow.patch(self._fill)
         finally:
             self._local.close()
+
+    def _only_journals_grow(self, shadow: Shadow) -> bool:
+        journals = self._parts.watches.journals
+
+        def grows(row: Row) -> bool:
+            old = shadow.rows.at(shadow.have, row.root, row.path)
+            is_longer = old is not None and old.size < row.size
+            return is_longer and journals.is_declared((row.root, row.path))
+
+        if not journals.names or any(shadow.unwanted()):
+            return False
+        changes = map(grows, shadow.wanted())
+        return next(changes, False) and all(changes)
 
     def _check(self) -> None:
         if self._file is not None:

@@ -5,6 +5,7 @@ each one that was open for writing, also if it was mapped. That leaves:
 
     events were lost        read all files
     a hard link elsewhere   read the files that have several names
+    a journal               read all of it, because the snapshots have skipped its middle
     any other change        compare all entries by stat()
 
 The comparison also finds the links. It is made just before the scheduler is stopped.
@@ -35,7 +36,7 @@ class LastWrites:
         return self._parts.watches.gaps
 
     def all_known(self, gaps: int) -> None:
-        self._gaps = gaps
+        self._gaps = max(self._gaps, gaps)
 
     def compare(self) -> None:
         """The next snapshot reads the entries that differ from the held version."""
@@ -52,7 +53,8 @@ class LastWrites:
         """The next snapshot reads all files that may have changed. False: they are not known."""
         if time.monotonic() - self._compared_at > VALID_SECONDS:
             self.compare()
-        self._parts.watches.unseen.add(self._linked)
+        watches = self._parts.watches
+        watches.unseen.add([*self._linked, *watches.journals.suspect_all()])
         self._compared_at = -math.inf
         return not self._must_read_all()
 

@@ -6,6 +6,7 @@ change at any instant: only verified blocks are sent (blocks.py).
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from pathlib import Path
 
 from hadelect.core.frozen import replace
@@ -15,6 +16,20 @@ from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Row
 from hadelect.replication.files.disk import GoneError, store_errors
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import DIGEST, PART, BlockRef, EntryChange, Kind
+
+
+class ServedRows(Rows):
+    """Remembers the last digests: those of one version are asked for again as the next one's base.
+
+    Use it only for complete versions, which never change.
+    """
+
+    def __init__(self, catalog: Catalog) -> None:
+        super().__init__(catalog)
+        self._recent = lru_cache(maxsize=8)(super().summed)
+
+    def summed(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
+        return self._recent(file, number, chunk)
 
 
 def changes(rows: Rows, number: int, base: int) -> Iterator[EntryChange]:
@@ -42,11 +57,13 @@ def _file_changes(rows: Rows, row: Row, number: int, base: int) -> Iterator[Entr
 
 def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tuple[int, bytes]]:
     old = rows.at(base, row.root, row.path) if base != NOTHING else None
-    file = old.file if old is not None and old.kind == Kind.FILE else None
-    for start, digests in rows.digests(row.file, number):
-        have = rows.chunk(file, base, start // CHUNK) if file is not None else b""
-        for first, count in runs(digests, have, PART):
-            yield start + first, digests[first * DIGEST : (first + count) * DIGEST]
+    if old is None or old.kind != Kind.FILE:
+        yield from rows.digests(row.file, number)
+        return
+    for chunk in rows.changed_chunks(old, base, row, number):
+        digests = rows.chunk(row.file, number, chunk)
+        for first, count in runs(digests, rows.chunk(old.file, base, chunk), PART):
+            yield chunk * CHUNK + first, digests[first * DIGEST : (first + count) * DIGEST]
 
 
 class ReadOnlyStore:
@@ -57,6 +74,7 @@ class ReadOnlyStore:
         self._roots = [Root(root) for root in roots]
         self._packs = Packs(directory / "packs", self._catalog)
         self._reader = Reader(self._catalog, self._roots, self._packs)
+        self._reader.rows = ServedRows(self._catalog)
 
     def close(self) -> None:
         self._reader.forget()

@@ -18,7 +18,15 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
 from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
-from hadelect.replication.files.file_tree import SIGNATURE, Root, Scan, View, parent_of, signature
+from hadelect.replication.files.file_tree import (
+    SIGNATURE,
+    EntryPath,
+    Root,
+    Scan,
+    View,
+    parent_of,
+    signature,
+)
 from hadelect.replication.files.manifest import (
     BLOCK,
     DIGEST,
@@ -418,6 +426,9 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 # Before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
 # smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
 # at most n versions. It is never served (blocks.py checks each block).
+#
+# A version in which only journals grow verifies nothing. The periodic comparison reads both sides
+# instead (background_comparison.py).
 
 AT_ONCE = 32 << 20
 FILES = 1000  # Per check: small files take longer to open than to read.
@@ -427,6 +438,18 @@ class RotCheck:
     def __init__(self) -> None:
         self._next = (-1, b"", 0)  # Root, path, block.
         self._rotten: list[tuple[int, bytes]] = []
+        self._added: tuple[set[EntryPath], set[EntryPath]] = set(), set()  # By side.
+
+    def add(self, side: int, entry: EntryPath) -> None:
+        """Note a damaged file. It is repaired when that side is the shadow."""
+        self._added[side].add(entry)
+
+    def doubt_added(self, shadow: Shadow) -> None:
+        """Mark the files from add() as doubtful; within a transaction."""
+        added = self._added[shadow.side]
+        shadow.doubt(added)
+        self._rotten += sorted(added)
+        added.clear()
 
     def rotten(self) -> list[tuple[int, bytes]]:
         """Root and path of the damaged files found since the last call."""

@@ -16,7 +16,7 @@ import itertools
 import os
 import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct, replace
@@ -25,8 +25,10 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import (
     NOTHING_KNOWN,
     EarlyCopies,
+    ExpectedBlocks,
     KnownBlocks,
     OnNewBlock,
+    Piece,
     pieces,
 )
 from hadelect.replication.files.catalog import CHUNK, Draft, FileDraft, Row, Sign
@@ -51,6 +53,7 @@ from hadelect.replication.files.manifest import (
     BlockRef,
     EntryChange,
     Kind,
+    blocks_of,
     digests_of,
     header_hash,
     nearest_time,
@@ -58,7 +61,8 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import Fill, Shadow
 from hadelect.replication.store.store_parts import StoreParts
-from hadelect.replication.watching.watches import EVERYWHERE, is_small
+from hadelect.replication.watching.journals import Journal
+from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_small
 
 # --- Collect: every live entry whose signature has changed goes into the draft ---
 #
@@ -67,12 +71,15 @@ from hadelect.replication.watching.watches import EVERYWHERE, is_small
 # 2. A file whose content is read twice and is the same block by block had this content at the
 #    instant between the two readings. Of a file that grows, the content of an instant is what
 #    it begins with later, up to the size that it had then.
+# 3. Of a journal only the end is read, as long as journals.py allows that. Its entry then gets no
+#    signature, because a signature says that all of the content was read.
 #
 # An entry that cannot be copied stops nothing: the version keeps what it had there, and a warning
 # names the entry until it has been copied.
 
 # A version names every block, also of a hole: 1 TiB takes 768 MiB in the catalog.
 MAX_HOLES = 1 << 40  # Bytes in one file.
+LEAST_JOURNAL = 3 * BLOCK  # Bytes. A shorter journal has no middle that could be skipped.
 
 
 class Collector:
@@ -90,6 +97,7 @@ class Collector:
         self.looked = False  # The first round is over; before, rows may be from earlier reads.
         self._fresh = fresh
         self.early_copies: EarlyCopies | None = None  # None: only compare, do not copy.
+        self.watches: Watches | None = None  # None: journals are read whole, like other files.
         self._seed: int = draft.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
@@ -198,21 +206,26 @@ class Collector:
             if stat.st_size > min(MAX_SIZE, stat.st_blocks * 512 + MAX_HOLES):
                 return self._leave_out(found, f"its size of {stat.st_size} bytes is too large")
             ours = self.looked and row is not None and row.born == self.draft.number
-            if ours and row and row.size < stat.st_size and self._was_only_appended(fd, row):
+            if ours and row and row.size < stat.st_size and self._was_only_appended(fd, stat, row):
                 self.growing.add((found.root, found.path))
                 self.draft.sign(row.id, self.side, None)
                 return False
+            if journal := self._journal(fd, (found.root, found.path)):
+                return self._read_journal(fd, stat, found, journal)
             return self._read(fd, stat, found, self._sign(found, stat))
         finally:
             os.close(fd)
 
-    def _was_only_appended(self, fd: int, row: Row) -> bool:
+    def _was_only_appended(self, fd: int, stat: os.stat_result, row: Row) -> bool:
         """Whether the file begins with what was read of it before."""
-        wanted = b"".join(
-            digests for _, digests in self.draft.rows.digests(row.file, self.draft.number)
-        )
+        if self._may_skip_middle(fd, stat, row):
+            return True
         found = pieces(fd, row.size, self._known(row.file))
-        return b"".join(piece.digests for piece in found) == wanted
+        return b"".join(piece.digests for piece in found) == self._digests(row)
+
+    def _digests(self, row: Row) -> bytes:
+        chunks = self.draft.rows.digests(row.file, self.draft.number)
+        return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
         """The digests and sums that the draft has of a file."""
@@ -226,7 +239,6 @@ class Collector:
 
     def _read(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
         blocks = FileDraft(self.draft, found.root, found.path)
-        size = 0
         known = KnownBlocks(self._seed, NOTHING_KNOWN.since, self._fresh)
         spot = found.root, found.path
         if not blocks.fresh:
@@ -236,17 +248,81 @@ class Collector:
             # Otherwise it will be read again.
             if blocks.fresh and sign is not None and sign[1] is not None:
                 known = replace(known, copy=self.early_copies.begin(spot, fd))
-        for piece in pieces(fd, stat.st_size, known):
-            if piece.length and size % BLOCK == 0:
-                blocks.blocks(size // BLOCK, piece.digests, piece.sums)
-                size += piece.length
+        size = _put_pieces(blocks, 0, pieces(fd, stat.st_size, known))
         if known.copy is not None and self.early_copies is not None:
             changed = signature(os.fstat(fd)) != signature(stat)
             if changed or not known.copy.is_complete:
                 self.early_copies.drop(spot)
+        return blocks.end(self._file_header(fd, stat, found, size), sign)
+
+    def _file_header(self, fd: int, stat: os.stat_result, found: Found, size: int) -> EntryChange:
         header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
-        change = replace(header, size=size, mtime_ns=nearest_time(stat.st_mtime_ns))
-        return blocks.end(change, sign)
+        return replace(header, size=size, mtime_ns=nearest_time(stat.st_mtime_ns))
+
+    # --- Journals ---
+
+    def _journal(self, fd: int, spot: EntryPath) -> Journal | None:
+        return self.watches.journals.find(spot, fd) if self.watches else None
+
+    def _read_journal(self, fd: int, stat: os.stat_result, found: Found, journal: Journal) -> bool:
+        old, sign = self.draft.at(found.root, found.path), self._sign(found, stat)
+        if old is not None and old.born < self.draft.number and old.digest == journal.digest:
+            journal.is_held = True
+        end = self._read_end(fd, stat, old) if old and journal.has_only_grown(old, stat) else None
+        if old is not None and end is not None:
+            blocks = FileDraft(self.draft, found.root, found.path)
+            size = _put_pieces(blocks, old.size // BLOCK, end)
+            changed = blocks.end(self._file_header(fd, stat, found, size), (self.side, None))
+        else:
+            before = self._digests(old)[: old.size // BLOCK * DIGEST] if old else b""
+            journal.begin_whole_reading()
+            changed = self._read(fd, stat, found, sign)
+            if journal.is_held and (row := self.draft.at(found.root, found.path)):
+                journal.is_rewritten |= not self._digests(row).startswith(before)
+        new = self.draft.at(found.root, found.path)
+        assert new is not None
+        journal.digest, journal.ctime_ns = new.digest, stat.st_ctime_ns
+        return changed
+
+    def _read_end(self, fd: int, stat: os.stat_result, old: Row) -> list[Piece] | None:
+        """Return what follows the full blocks of `old`, or None if the whole file must be read.
+
+        The checks come last, so that they also notice a change during this reading.
+        """
+        if old.size < LEAST_JOURNAL:
+            return None
+        end = list(pieces(fd, stat.st_size, self._known(old.file), old.size // BLOCK))
+        return end if self._may_skip_middle(fd, stat, old) else None
+
+    def _may_skip_middle(self, fd: int, stat: os.stat_result, row: Row) -> bool:
+        spot = row.root, row.path
+        if self.watches is None or spot in self.watches.unseen.mapped or row.size < LEAST_JOURNAL:
+            return False
+        journal = self._journal(fd, spot)
+        if journal is None or not journal.has_only_grown(row, stat):
+            return False
+        # The last block alone would prove little: it may hold a single newline.
+        last_full = row.size // BLOCK - 1
+        return self._is_unchanged(fd, row, 0, BLOCK) and self._is_unchanged(
+            fd, row, last_full, row.size
+        )
+
+    def _is_unchanged(self, fd: int, row: Row, first: int, size: int) -> bool:
+        """Return whether the file is as in `row`, from block `first` up to `size`."""
+        data = os.pread(fd, size - first * BLOCK, first * BLOCK)
+        count = blocks_of(size) - first
+        wanted = self.draft.rows.expected(row.file, self.draft.number, first, count)
+        return ExpectedBlocks(*wanted, self._seed).matches(data)
+
+
+def _put_pieces(blocks: FileDraft, first: int, found: Iterable[Piece]) -> int:
+    """Put the pieces that begin at block `first` into the draft, and return where they end."""
+    size = first * BLOCK
+    for piece in found:
+        if piece.length and size % BLOCK == 0:
+            blocks.blocks(size // BLOCK, piece.digests, piece.sums)
+            size += piece.length
+    return size
 
 
 def _when_found(found: Found, now: os.stat_result) -> os.stat_result:
@@ -316,6 +392,10 @@ class Snapshot:
         self._collector.early_copies = early_copies
         self._linked = False  # A hard-linked file was written; inotify reported only one name.
         self.growing: frozenset[EntryPath] = frozenset()  # Files that grew after the instant.
+
+    def read_only_ends(self) -> None:
+        """Skip the middle of journals, where that is allowed."""
+        self._collector.watches = self.parts.watches
 
     def collect(self, spots: PathsToCheck) -> bool:
         """Whether anything differs from before."""
@@ -416,7 +496,13 @@ class Snapshot:
             f"{self._shown(entry)} is neither a file, a directory nor a link: not replicated"
             for entry in sorted(self.skipped)[:MAX_WARNINGS]
         )
-        return special + self.not_copied()
+        rewritten = tuple(
+            f"{self._shown(entry)} was changed in place, although the scheduler should only append"
+            " to it. Earlier versions may lack that change; new ones have it. Until this file is"
+            " replaced, all of it is read for each version, so the lag is longer"
+            for entry in self.parts.watches.journals.rewritten()[:MAX_WARNINGS]
+        )
+        return special + rewritten + self.not_copied()
 
     def not_copied(self) -> tuple[str, ...]:
         """A sentence for each entry that the copies lack, or have in an older state."""
@@ -505,6 +591,9 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
 def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     """Make a stable draft and prepare the shadow for it."""
     snapshot = Snapshot(parts, parts.early_copies)
+    snapshot.read_only_ends()
+    if order.exact:
+        parts.watches.journals.suspect_all()
     draft = snapshot.draft
     held = parts.catalog.version(snapshot.held)
     written = parts.watches.since_version()

@@ -38,6 +38,8 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
         between = range(1, len(kept) - 1 - successor)
         if kept[-2][1] >= LONG or not between:
             kept.pop()
+        elif kept[2][1] == SHORT:  # The search below would choose it, too, but takes longer.
+            kept.pop(1)
         else:
             kept.pop(min(between, key=lambda i: kept[i + 1][1] / kept[i - 1][1]))
     return {number for number, _ in kept}
@@ -63,6 +65,9 @@ def _is_restore(version: VersionRow) -> bool:
 # --- The parts ---
 
 MIN_KEPT_SECONDS = 10.0  # Seconds.
+# A standby keeps a version only so long if the next one has just added lines to it. Each of these
+# versions takes up to 48 KiB in the catalog, which SQLite must copy unless it can use them again.
+EXTENDED_KEPT_SECONDS = 1.0
 
 
 @frozen_struct
@@ -77,6 +82,7 @@ class StoreParts:
     early_copies: EarlyCopies
     copies: SavedCopies
     room: Room
+    extended: set[int]  # In the version that we received after each of these, only journals grew.
 
     def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
         """The shadow, to be patched to that version; what was written in it is doubtful.
@@ -88,6 +94,7 @@ class StoreParts:
         has = self.catalog.version(shadow.have)
         is_large = has is not None and not is_small(has.entries)
         shadow.survey(written if is_large and not everywhere else EVERYWHERE)
+        self.rot_check.doubt_added(shadow)
         return shadow
 
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
@@ -125,7 +132,7 @@ class StoreParts:
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
         replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
-        young = {number for number, at in replaced if abs(now - at) < MIN_KEPT_SECONDS}
+        young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
         wanted = {*chosen(self.whole_versions(), keep, now), *young, *pinned}
         wanted = {number for number in wanted if number >= self.packs.whole_from} | {*sides}
@@ -134,12 +141,16 @@ class StoreParts:
             return
         with self.catalog.transaction():
             self.catalog.drop_others(kept)
+        self.extended.intersection_update(kept)
         self.packs.drop_before(kept[0])
         same = self.catalog.version_of(0) == self.catalog.version_of(1)
         if same and not self.catalog.has_doubtful() and self.packs.needs_cleanup():
             with self.catalog.transaction():
                 waste = self.packs.drop_unneeded(Rows(self.catalog).replaced())
             self.packs.free(waste)
+
+    def _least_seconds(self, number: int) -> float:
+        return EXTENDED_KEPT_SECONDS if number in self.extended else MIN_KEPT_SECONDS
 
     def close(self) -> None:
         self.reader.forget()

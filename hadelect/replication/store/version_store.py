@@ -40,6 +40,7 @@ from hadelect.replication.files.disk import (
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, Refused
 from hadelect.replication.store import damage, deleted_store, late_writes
+from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
@@ -81,6 +82,7 @@ from hadelect.supervisor import state_lock
 class Options:
     lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a scheduler runs.
     keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
+    append_only: tuple[str, ...] = ()  # These are the base names of the journals (journals.py).
 
 
 @frozen_struct
@@ -108,11 +110,8 @@ class KeptVersion:
 # --- Opening, with recovery from a crash ---
 
 
-def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[StoreParts, int]:
-    """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError.
-
-    `used`: the lock that is held while a scheduler runs.
-    """
+def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tuple[StoreParts, int]:
+    """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError."""
     for root in roots:
         if why := _root_error(root):
             raise StoreError(f"STATE_FILE {root}: {why}")
@@ -123,17 +122,19 @@ def open_parts(directory: Path, roots: Sequence[Path], used: Path) -> tuple[Stor
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
+        if options.append_only:
+            catalog.expect_many_versions()
         trees = [Root(root) for root in roots]
         packs = Packs(directory / "packs", catalog)
         reader = Reader(catalog, trees, packs)
         caches = BlockCache(directory), EarlyCopies(trees)
         copies = SavedCopies(directory / "aside", trees)
         room = Room(catalog, trees, packs, copies)
-        watches = Watches(trees)
+        watches = Watches(trees, options.append_only)
         parts = StoreParts(
-            catalog, trees, packs, reader, RotCheck(), watches, *caches, copies, room
+            catalog, trees, packs, reader, RotCheck(), watches, *caches, copies, room, set()
         )
-        Switch(parts).recover(used)
+        Switch(parts).recover(options.lock)
         recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
@@ -222,7 +223,7 @@ class Store:
         symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
         """
         with store_errors(directory), ExitStack() as held:
-            parts, lock = open_parts(directory, roots, options.lock)
+            parts, lock = open_parts(directory, roots, options)
             held.callback(os.close, lock)
             held.callback(parts.close)
             store = cls(parts, lock, directory, options)
@@ -245,6 +246,8 @@ class Store:
         self._directory = directory
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
+        self._comparison: BackgroundComparison | None = None
+        self._gaps_before_comparison = 0
         self._lost = NOTHING  # The version that the shadow cannot catch up with.
         self.expected_files = ExpectedFiles(parts, options.lock)
         self._read_held()
@@ -417,6 +420,7 @@ class Store:
     def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage | None:
         """As an exact snapshot(), after the scheduler has ended. It reads less."""
         self._end_unfinished_work(shadow=False)
+        self._comparison = None  # What it reports would only delay the move.
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
         line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
@@ -499,6 +503,29 @@ class Store:
         if is_long(written) and parts.watches.error is None and not self.is_in_use():
             parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
 
+    # --- The periodic comparison, in pieces ---
+
+    def begin_comparison(self, *, is_written: bool) -> None:
+        """See BackgroundComparison. Raises StoreError."""
+        with store_errors("STATE_FILE"):
+            self._gaps_before_comparison = self._last_writes.gaps()
+            self._comparison = BackgroundComparison(self._parts, is_written=is_written)
+
+    def continue_comparison(self, seconds: float) -> Compared:
+        """Work for about so long. What it finds is read by the next look or snapshot."""
+        comparison = self._comparison
+        if comparison is None:
+            return Compared(is_done=True)
+        with store_errors("STATE_FILE"):
+            if self._catch_up is not None or self._parts.catalog.unfinished():
+                return Compared(is_done=False)
+            piece = comparison.advance(seconds)
+        if piece.is_done:
+            self._comparison = None
+            if comparison.is_written:
+                self._last_writes.all_known(self._gaps_before_comparison)
+        return piece
+
     # --- Receiving ---
 
     def receive(self, line: Lineage, base: Version | None) -> IncomingVersion:
@@ -563,6 +590,7 @@ class Store:
             yield
             if self._parts.catalog.live != side:
                 self._last_writes.all_known(self._last_writes.gaps())
+                self.watches.journals.forget()
                 self._saver.switched_out()
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()

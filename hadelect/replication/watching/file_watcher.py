@@ -25,6 +25,9 @@ from hadelect.runtime.clock import boottime_ms
 # snapshot began is reported at once: from then on a crash loses something. Our own switch of the
 # files does not count as a write.
 #
+# A line in a journal (journals.py) does not wait for REPLICATION_SETTLE, and its pause is shorter:
+# the scheduler has told a user that this line is safe.
+#
 # The silence of inotify proves nothing by itself. While a scheduler may run, LiveWatch.check()
 # looks for all other writes, and only then the policy hears Checked.
 
@@ -33,6 +36,9 @@ MAX_SETTLES = 5  # Under steady writes a snapshot waits for so many times REPLIC
 MAX_DELAY = 1.0  # … and so many seconds at most.
 PAUSE_FACTOR = 4  # The pause after a snapshot, as a multiple of its duration.
 MAX_PAUSE = 5.0  # Seconds. Limited, because small snapshots usually follow a large one.
+JOURNAL_PAUSE = (
+    0.05  # Seconds. A journal's line waits so long, or as long as the last snapshot took.
+)
 CHECK_SECONDS = 0.5  # Between two checks while a scheduler may run.
 STANDBY_CHECK_SECONDS = 1.0
 CHECK_SHARE = 0.05  # Of one processor. Costly checks come more rarely, and the lag shows it.
@@ -62,11 +68,14 @@ class SnapshotTrigger:
         self._warn = warn
         self._loop = asyncio.get_running_loop()
         self._watch = LiveWatch(watched.roots, watched.watches, self._seen)
+        self._watch.appended = self._appended
         self._closed = False
         self._reported = False  # A write was reported since the last look or snapshot began.
         self._first_at: float | None = None  # The first write that no snapshot was asked for.
         self._last_at = 0.0
         self._not_before = 0.0
+        self._has_line = False  # A journal was written, and no snapshot was asked for since.
+        self._line_not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._problem = ""
 
@@ -78,7 +87,11 @@ class SnapshotTrigger:
 
     def cost(self, seconds: float) -> None:
         """Delay the next snapshot according to the duration of the one that just ended."""
-        self._not_before = self._loop.time() + min(PAUSE_FACTOR * seconds, MAX_PAUSE)
+        now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, MAX_PAUSE)
+        self._not_before = now + pause
+        self._line_not_before = now + min(pause, max(seconds, JOURNAL_PAUSE))
+        if self._has_line:
+            self._arm()
 
     def touch(self) -> None:
         """Record a write, or a possible one."""
@@ -93,13 +106,23 @@ class SnapshotTrigger:
         if self._timer is None:
             self._arm()
 
+    def _touch_journal(self) -> None:
+        self.touch()
+        if not self._closed:
+            self._has_line = True
+            self._arm()
+
     def _due(self) -> float:
         assert self._first_at is not None
+        if self._has_line:
+            return self._line_not_before
         settle = self._settle()
         latest = self._first_at + min(MAX_SETTLES * settle, MAX_DELAY)
         return max(min(self._last_at + settle, latest), self._not_before)
 
     def _arm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
         self._timer = self._loop.call_at(self._due(), self._on_timer)
 
     def _on_timer(self) -> None:
@@ -107,7 +130,7 @@ class SnapshotTrigger:
         if self._loop.time() < self._due():
             self._arm()
             return
-        self._first_at = None
+        self._first_at, self._has_line = None, False
         self._submit(Changed(settled=True))
 
     # --- Watching ---
@@ -152,6 +175,11 @@ class SnapshotTrigger:
         with contextlib.suppress(RuntimeError):  # The loop is closed.
             self._loop.call_soon_threadsafe(self.touch)
 
+    def _appended(self) -> None:
+        """Called in a watcher's thread."""
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._touch_journal)
+
 
 # --- All writes to the live files ---
 
@@ -171,6 +199,7 @@ class LiveWatch:
         self._roots = roots
         self._watches = watches
         self._seen = seen
+        self.appended = seen  # It is called in the place of `seen` if a journal was written.
         self._paths = LivePaths(roots)
         self._silent = SilentFiles(self._paths, watches.unseen)
         self._switches = watches.switches
@@ -205,6 +234,8 @@ class LiveWatch:
         with contextlib.suppress(ValueError):  # The store is closed already.
             waiting.register(self._watches.ready.fileno(), select.POLLIN)
         while stop not in dict(waiting.poll()):
+            if self._watches.journals.names:  # The first line does not wait for further ones.
+                self._watches.read()
             time.sleep(GROUP_SECONDS)
             self._watches.read()
             if self._watches.error:
@@ -222,7 +253,9 @@ class LiveWatch:
             events.lost = True
         if events.lost:
             silent.search_again()
-        if written or events.directories or events.lost:
+        if any(map(self._watches.journals.is_declared, events.written | events.closed)):
+            self.appended()
+        elif written or events.directories or events.lost:
             self._seen()
 
     def check(self, *, may_run: bool) -> CheckResult:

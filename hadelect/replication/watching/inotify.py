@@ -1,4 +1,4 @@
-"""Linux's inotify, for directories. All functions raise OSError, also if no watch is left."""
+"""Linux's inotify. All functions raise OSError, also if no watch is left."""
 
 import ctypes
 import os
@@ -25,6 +25,14 @@ def create() -> int:
 def watch(instance: int, directory: int) -> int:
     """Watch an open directory. The watch stays with it when it is renamed."""
     return _checked(_libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % directory, _MASK))
+
+
+def watch_writers(instance: int, file: int) -> int:
+    """Report each writer that closes this open file, under whichever name it has opened it.
+
+    The same file always gets the same number, and another file gets another number.
+    """
+    return _checked(_libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % file, CLOSE_WRITE))
 
 
 def unwatch(instance: int, number: int) -> None:

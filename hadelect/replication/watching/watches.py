@@ -18,11 +18,12 @@ import stat
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from hadelect.replication.files.file_tree import EntryPath, Root, Tree, joined, too_long
 from hadelect.replication.watching import inotify
+from hadelect.replication.watching.journals import Journals
 from hadelect.replication.watching.open_files import Inode
 from hadelect.replication.watching.unseen_writes import UnseenPaths
 
@@ -213,7 +214,8 @@ class Watches:
     The listener hears of all events of the live files, in the thread that happens to read them.
     """
 
-    def __init__(self, roots: Sequence[Root]) -> None:
+    def __init__(self, roots: Sequence[Root], append_only: Collection[str] = ()) -> None:
+        self.journals = Journals(roots, append_only)
         self.unseen = UnseenPaths()  # Written too, but without an event.
         self.listener: Callable[[Events], None] = lambda _: None
         self.error: OSError | None = None  # Why the live files are not watched.
@@ -232,6 +234,7 @@ class Watches:
         with self._lock:
             self.restart()
             self._shadow.close()
+            self.journals.forget()
             self.ready.close()
 
     def restart(self) -> None:
@@ -325,6 +328,11 @@ class Watches:
             self._shadow.take()
             files = {(root, b"") for root, top in enumerate(self._shadow.tops) if not top}
             return union(files, self._shadow.taken)
+
+    def suspect_in_shadow(self, entry: EntryPath) -> None:
+        """The next survey compares this entry, although no event has named it."""
+        with self._lock:
+            self._shadow.fresh = union(self._shadow.fresh, {entry})
 
     def surveyed(self) -> None:
         """The catalog knows of all paths that since_survey() has returned."""

@@ -84,7 +84,13 @@ class Daemon:
 
     def __init__(self, pool: "Pool", name: Name, disk: Disk) -> None:
         self.pool, self.name, self.disk = pool, name, disk
-        self.rules = ReplicationRules(name, pool.names, interval_ms=Millis(20_000))
+        self.rules = ReplicationRules(
+            name,
+            pool.names,
+            interval_ms=Millis(20_000),
+            compares_in_background=pool.compares_in_background,
+        )
+        self.comparisons: list[effects.CompareInBackground] = []
         self.work: list[effects.Work] = []
         self.cancelled: set[int] = set()
         self.fails: dict[type[effects.Work], events.Failure] = {}
@@ -137,6 +143,9 @@ class Daemon:
 
     def cancel(self, effect: effects.Cancel) -> None:
         self.cancelled.add(effect.id)
+
+    def compare(self, effect: effects.CompareInBackground) -> None:
+        self.comparisons.append(effect)
 
     def announce(self, effect: effects.Announce) -> None:
         self.announced.append(effect)
@@ -342,7 +351,8 @@ class Daemon:
 
 
 class Pool:
-    def __init__(self, *names: Name) -> None:
+    def __init__(self, *names: Name, compares_in_background: bool = False) -> None:
+        self.compares_in_background = compares_in_background
         self.names = names or (A, B, C)
         self.now = Millis(1_000_000)
         self.streams: set[frozenset[Name]] = set()

@@ -20,6 +20,7 @@ EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
     (effects.Install(1, LINE), "begin"),
     (effects.Restore(1, LINE.version, LINE, Term(2)), "begin"),
     (effects.Cancel(1), "cancel"),
+    (effects.CompareInBackground(is_written=True), "compare"),
     (effects.Announce(Name("cm2"), Advert()), "announce"),
     (effects.Report(Replica()), "report"),
     (effects.ErrandDone(1, ok=True), "errand_done"),

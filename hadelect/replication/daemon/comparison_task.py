@@ -1,0 +1,58 @@
+"""Carries out CompareInBackground: other work on the store waits for one short piece at most."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.replication.files.disk import StoreError, Worker
+from hadelect.replication.metrics import Metrics
+from hadelect.replication.store.version_store import Store
+
+PIECE_SECONDS = 0.01  # A piece takes about so long, and so does the pause after it.
+
+
+@frozen_struct
+class ComparisonDeps:
+    store: Store
+    worker: Worker
+    metrics: Metrics
+    found: Callable[[], None]  # It is called when the live files may differ from their version.
+    warn: Callable[[str], None]
+
+
+class ComparisonTask:
+    def __init__(self, deps: ComparisonDeps) -> None:
+        self._deps = deps
+        self._wanted = asyncio.Event()
+        self._is_written = False
+
+    def ask(self, *, is_written: bool) -> None:
+        """If a comparison is running, another one follows it."""
+        self._is_written = is_written
+        self._wanted.set()
+
+    async def run(self) -> None:
+        """Never returns."""
+        deps, now = self._deps, asyncio.get_running_loop().time
+        while True:
+            await self._wanted.wait()
+            self._wanted.clear()
+            began, result = now(), "ok"
+            try:
+                await self._compare()
+            except StoreError as error:
+                deps.warn(f"the periodic comparison of STATE_FILE did not succeed: {error}")
+                result = "disk"
+            deps.metrics.worked("comparison", result, now() - began)
+
+    async def _compare(self) -> None:
+        store, worker = self._deps.store, self._deps.worker
+        await worker.do(partial(store.begin_comparison, is_written=self._is_written))
+        while True:
+            piece = await worker.do(partial(store.continue_comparison, PIECE_SECONDS))
+            if piece.has_found:
+                self._deps.found()
+            if piece.is_done:
+                return
+            await asyncio.sleep(PIECE_SECONDS)

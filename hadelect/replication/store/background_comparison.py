@@ -1,0 +1,163 @@
+"""The periodic comparison in short pieces, between which versions are taken and installed.
+
+It changes nothing. It only reports the entries that differ from the catalog, as inotify would have,
+and the usual work then reads them. So a needless report costs time, and does no harm.
+
+It follows each of the two sides through the switches, and compares an entry with the version that
+its side holds at that moment.
+"""
+
+import os
+import stat
+import time
+from collections.abc import Iterator
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import next_data
+from hadelect.replication.files.catalog import NOTHING, Row
+from hadelect.replication.files.file_tree import EntryPath, Tree, joined, signature
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    RUN,
+    ZERO_DIGEST,
+    BlockRef,
+    Kind,
+    blocks_of,
+    length_of,
+)
+from hadelect.replication.store.store_parts import StoreParts
+
+
+@frozen_struct
+class Compared:
+    """The result of one piece."""
+
+    is_done: bool
+    has_found: bool = False  # `has_found` means that a live entry may differ from its version.
+
+
+class BackgroundComparison:
+    """One comparison of both sides. Do not advance it while the shadow is being patched."""
+
+    def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
+        """`is_written` means that our scheduler runs, so that the live files are read.
+
+        With journals both sides are always read, because an appended line does not check the
+        rest of the state for rot (shadow.py). Otherwise only the signatures are compared.
+        """
+        self._parts = parts
+        self._journals = parts.watches.journals
+        self.is_written = is_written
+        self._live = parts.catalog.live
+        self._numbers = [NOTHING, NOTHING]  # These are the versions of the two sides.
+        self._has_found = False
+        roots = range(len(parts.roots))
+        sides = self._live, 1 - self._live
+        self._steps = (None for side in sides for root in roots for _ in self._walk(side, root))
+
+    def advance(self, seconds: float) -> Compared:
+        """Work for about so long."""
+        catalog, until = self._parts.catalog, time.monotonic() + seconds
+        self._parts.reader.forget()
+        with catalog.reading():
+            self._live, self._has_found = catalog.live, False
+            self._numbers = [catalog.version_of(0), catalog.version_of(1)]
+            is_done = not any(time.monotonic() >= until for _ in self._steps)
+        self._parts.reader.forget()
+        return Compared(is_done, self._has_found)
+
+    # --- Entries. After each yield, the sides may have changed places and versions. ---
+
+    def _tree(self, side: int, root: int) -> Tree:
+        both = self._parts.roots[root]
+        return both.live if side == self._live else both.shadow
+
+    def _row(self, side: int, entry: EntryPath) -> Row | None:
+        return self._parts.reader.rows.at(self._numbers[side], *entry)
+
+    def _walk(self, side: int, root: int) -> Iterator[None]:
+        waiting = [b""]
+        while waiting and self._numbers[side] != NOTHING:
+            entry = root, waiting.pop()
+            try:
+                yield from self._compare(side, entry, waiting)
+            except OSError:  # The work that reads this entry reports the error.
+                self._report(side, entry)
+            yield
+
+    def _compare(self, side: int, entry: EntryPath, waiting: list[bytes]) -> Iterator[None]:
+        row, found = self._row(side, entry), self._tree(side, entry[0]).stat(entry[1])
+        if row is None or found is None:
+            if row is not None or found is not None:
+                self._report(side, entry)
+            return
+        is_same = row.sign(side) == signature(found)
+        if not is_same:
+            self._report(side, entry)
+        if row.kind == Kind.DIRECTORY and stat.S_ISDIR(found.st_mode):
+            yield from self._list(side, entry, waiting)
+        elif stat.S_ISREG(found.st_mode) and self._must_read(side, entry, is_same=is_same):
+            yield from self._read(side, row)
+
+    def _list(self, side: int, entry: EntryPath, waiting: list[bytes]) -> Iterator[None]:
+        """Add the entries of a directory that are on disk, and those that should be."""
+        root, path = entry
+        on_disk = [joined(path, name) for name in self._tree(side, root).names(path)]
+        waiting += on_disk
+        listed = set(on_disk)
+        for row in self._parts.reader.rows.below(self._numbers[side], root, path):
+            if row.path not in listed:
+                waiting.append(row.path)
+            yield
+
+    def _report(self, side: int, entry: EntryPath) -> None:
+        if side == self._live:
+            self._parts.watches.unseen.add([entry])
+            self._has_found = True
+        else:
+            self._parts.watches.suspect_in_shadow(entry)
+
+    # --- Content ---
+
+    def _is_schedulers(self, side: int) -> bool:
+        return self.is_written and side == self._live
+
+    def _must_read(self, side: int, entry: EntryPath, *, is_same: bool) -> bool:
+        """A snapshot reads a reported file anyway, but of a journal only the end."""
+        if self._is_schedulers(side):
+            return is_same or self._journals.is_declared(entry)
+        return is_same and bool(self._journals.names)
+
+    def _read(self, side: int, first_row: Row) -> Iterator[None]:
+        entry = first_row.root, first_row.path
+        for first in range(0, blocks_of(first_row.size), RUN):
+            row = self._row(side, entry) if first else first_row
+            if row is None or first >= blocks_of(row.size):
+                return
+            if not self._is_intact(side, row, first):
+                self._report_content(side, row)
+                return
+            yield
+
+    def _is_intact(self, side: int, row: Row, first: int) -> bool:
+        ref = BlockRef(row.root, row.path, first, min(RUN, blocks_of(row.size) - first))
+        wanted = self._parts.reader.wanted(row, self._numbers[side], ref)
+        assert wanted is not None
+        at, length = first * BLOCK, length_of(ref, row.size)
+        fd = self._tree(side, row.root).open(row.path, disk.READ)
+        try:
+            if wanted.digests == ZERO_DIGEST * RUN and next_data(fd, at) >= at + length:
+                return True
+            return wanted.matches(os.pread(fd, length, at))
+        finally:
+            os.close(fd)
+
+    def _report_content(self, side: int, row: Row) -> None:
+        entry = row.root, row.path
+        self._report(side, entry)
+        if side == self._live:
+            self._journals.suspect(entry)
+        found = self._tree(side, row.root).stat(row.path)
+        if not self._is_schedulers(side) and found and row.sign(side) == signature(found):
+            self._parts.rot_check.add(side, entry)

@@ -1,0 +1,176 @@
+"""The comparison in pieces finds what no event has reported, while versions come and go."""
+
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.replication.effects import CompareInBackground
+from hadelect.replication.files import file_tree
+from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.watching import inotify, watches
+from tests.replication.daemons import Had, pool, until
+from tests.replication.journal_writer import NAME, counted_reads, flip
+from tests.replication.machines import Member, compare, fill, follow, same, send, tree
+
+Pair = tuple[Member, Member]
+CHANGES: dict[str, Callable[[Path], object]] = {
+    "a new file": lambda spool: (spool / "deep/er/new").write_bytes(b"new"),
+    "a new tree": lambda spool: (spool / "deep/a/b").mkdir(parents=True),
+    "a changed file": lambda spool: (spool / "deep/er/file").write_bytes(b"other content"),
+    "a deleted file": lambda spool: (spool / "deep/er/file").unlink(),
+    "a deleted tree": lambda spool: shutil.rmtree(spool / "deep"),
+    "another mode": lambda spool: (spool / "deep/er").chmod(0o700),
+}
+
+
+@pytest.fixture
+def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
+    """The state counts as large, no file counts as recent, and inotify reports nothing."""
+    monkeypatch.setattr(watches, "FEW", 0)
+    monkeypatch.setattr(file_tree, "RECENT_NS", 0)
+    leader, standby = (Member(place / name, journals=(NAME,)) for name in ("leader", "standby"))
+    fill(leader)
+    for _ in range(3):
+        line(leader, standby)
+    monkeypatch.setattr(inotify, "events", lambda _: ())
+    yield leader, standby
+    leader.store.close()
+    standby.store.close()
+
+
+def line(leader: Member, standby: Member) -> None:
+    with (leader.spool / NAME).open("ab") as journal:
+        journal.write(b"a line\n")
+    leader.store.watches.unseen.add([(1, NAME.encode())])
+    follow(leader, standby)
+
+
+def shadow_of(member: Member) -> Path:
+    return member.path / ".spool.hadelect"
+
+
+def rot(member: Member, path: Path) -> None:
+    """Change a byte, and let the catalog have the file's new signature."""
+    before = path.stat()
+    with path.open("r+b") as file:
+        flip(file.fileno(), 3)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    old, new = map(file_tree.signature, (before, path.stat()))
+    for column in ("sign0", "sign1"):
+        query = f"UPDATE entries SET {column} = ? WHERE {column} = ?"
+        member.store._parts.catalog.db.execute(query, (new, old))
+
+
+def test_nothing_is_reported_while_versions_are_installed(pair: Pair) -> None:
+    leader, standby = pair
+    for member in pair:
+        member.store.begin_comparison(is_written=member is leader)
+        while not (piece := member.store.continue_comparison(0)).is_done:
+            assert not piece.has_found
+            line(leader, standby)
+        assert not member.store.rotten()
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_the_leader_takes_what_it_finds(pair: Pair, change: str) -> None:
+    leader, standby = pair
+    CHANGES[change](leader.spool)
+    assert leader.snap() is None
+    assert compare(leader, is_written=True)
+    follow(leader, standby)
+    assert same(leader, standby)
+
+
+def test_the_leader_reads_files_whose_times_are_the_same(pair: Pair) -> None:
+    leader, standby = pair
+    rot(leader, leader.spool / "deep/er/file")
+    assert compare(leader, is_written=True)
+    follow(leader, standby)
+    assert same(leader, standby)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None:
+    leader, standby = pair
+    CHANGES[change](shadow_of(standby))
+    assert not compare(standby, is_written=False)
+    line(leader, standby)
+    assert same(leader, standby)
+    CHANGES[change](standby.spool)
+    assert compare(standby, is_written=False)
+    assert standby.store.look().dirty
+
+
+@pytest.mark.parametrize("name", [NAME, "deep/er/file"])
+@pytest.mark.parametrize("is_live", [True, False])
+def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: bool) -> None:
+    """The sides change places during the comparison."""
+    leader, standby = pair
+    (leader.spool / NAME).write_bytes(b"x" * 2 * BLOCK)
+    line(leader, standby)
+    rot(standby, (standby.spool if is_live else shadow_of(standby)) / name)
+    standby.store.begin_comparison(is_written=False)
+    while not standby.store.continue_comparison(0).is_done:
+        line(leader, standby)
+    line(leader, standby)
+    assert tree(standby.spool) == tree(shadow_of(standby)) == tree(leader.spool)
+    assert standby.store.rotten() == [standby.spool / name]
+
+
+def test_a_standby_with_rot_in_its_live_files_is_not_clean(pair: Pair) -> None:
+    _, standby = pair
+    rot(standby, standby.spool / NAME)
+    assert compare(standby, is_written=False)
+    assert standby.store.look().dirty
+
+
+def test_a_standby_without_journals_reads_no_file(source: Member, target: Member) -> None:
+    follow(source, target)
+    with counted_reads() as lengths:
+        assert not compare(target, is_written=False)
+    assert not lengths
+
+
+def test_holes_are_not_read(pair: Pair) -> None:
+    leader, standby = pair
+    os.truncate(leader.spool / NAME, 64 << 20)
+    line(leader, standby)
+    with counted_reads() as lengths:
+        assert not compare(leader, is_written=True)
+    assert sum(lengths) < 4 << 20
+
+
+def test_it_waits_while_a_version_is_received(pair: Pair) -> None:
+    leader, standby = pair
+    (leader.spool / NAME).write_bytes(b"new")
+    version = leader.store.snapshot(leader.line_of(1), exact=True)
+    assert version is not None
+    standby.store.begin_comparison(is_written=False)
+    standby.store.receive(version, None)
+    assert not standby.store.continue_comparison(999).is_done
+    send(leader, standby)
+    assert standby.store.continue_comparison(999).is_done
+
+
+def test_after_it_a_planned_move_reads_little(pair: Pair) -> None:
+    """As after a full snapshot, although the watches began later than the files."""
+    leader, _ = pair
+    compare(leader, is_written=True)
+    with counted_reads() as lengths:
+        leader.store.last_snapshot(leader.line_of(1))
+    assert sum(lengths) < BLOCK
+
+
+async def test_the_daemon_copies_what_it_finds(tmp_path: Path, monkeypatch) -> None:
+    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+        (leader.root / "file").write_bytes(b"old")
+        await had.leads(1)
+        await until(lambda: standby.content() == {"file": b"old"})
+        events = inotify.events
+        monkeypatch.setattr(inotify, "events", lambda fd: [*events(fd)][:0])
+        (leader.root / "other").write_bytes(b"new")
+        leader.daemon.driver.compare(CompareInBackground(is_written=True))
+        await until(lambda: standby.content() == {"file": b"old", "other": b"new"})
