@@ -21,6 +21,7 @@ from tests.bench import (
     bench_failover,
     bench_growth,
     bench_idle,
+    bench_journal,
     bench_queue,
     bench_replication,
     bench_sim,
@@ -54,6 +55,7 @@ class Effort:
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
     state: bench_replication.Amount = bench_replication.Amount()
     queue: bench_queue.Amount = bench_queue.Amount()
+    journal: bench_journal.Amount = bench_journal.Amount()
 
 
 QUICK = Effort(
@@ -69,6 +71,7 @@ QUICK = Effort(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
     ),
     queue=bench_queue.Amount(jobs=(10_000,), changes=10, stream_seconds=10, moves=2),
+    journal=bench_journal.Amount(lines=100, files=10_000, interval=5),
 )
 
 
@@ -132,6 +135,10 @@ def queue(effort: Effort, found: Found) -> None:
     found.rows += bench_queue.measure(effort.queue)
 
 
+def journal(effort: Effort, found: Found) -> None:
+    found.rows += bench_journal.measure(effort.journal)
+
+
 def configuration(effort: Effort, found: Found) -> None:
     found.rows += bench_config.measure(effort.trials)
 
@@ -151,6 +158,7 @@ PARTS: tuple[Part, ...] = (
     busy,
     replication,
     queue,
+    journal,
     configuration,
     simulator,
     floor,

@@ -60,11 +60,11 @@ def _start(lab: Lab) -> None:
         settings = {**lab.settings(host), **replicating(lab.hosts[:2], state)}
         host.configure({**settings, "HAD_PRE_STOP": stop})
     for host in lab.hosts[:2]:
-        host.start_replication(*_with_own_watches(host))
+        host.start_replication(*with_own_watches(host))
     lab.start()
 
 
-def _with_own_watches(host: Host) -> tuple[str, ...]:
+def with_own_watches(host: Host) -> tuple[str, ...]:
     """The kernel counts inotify watches by uid. Each member gets a share, as on its own machine."""
     rights = "+chown,+dac_override,+fowner,+sys_ptrace"
     return (
@@ -106,7 +106,7 @@ def _heads(lab: Lab) -> tuple[Host, Host]:
     return leader, next(host for host in lab.hosts[:2] if host is not leader)
 
 
-def _cpu_ms(host: Host) -> float:
+def cpu_ms(host: Host) -> float:
     """Of its replication daemon."""
     assert host.replication is not None
     return time.clock_gettime_ns(~host.replication.pid << 3 | 2) / 1e6
@@ -116,9 +116,9 @@ def _at_rest(lab: Lab) -> None:
     """Wait until both daemons have nothing to do, also the comparison 10 s after a start."""
 
     def is_idle() -> bool:
-        before = sum(map(_cpu_ms, lab.hosts[:2]))
+        before = sum(map(cpu_ms, lab.hosts[:2]))
         time.sleep(1)
-        return sum(map(_cpu_ms, lab.hosts[:2])) - before < 2 * IDLE_SHARE * 1000
+        return sum(map(cpu_ms, lab.hosts[:2])) - before < 2 * IDLE_SHARE * 1000
 
     time.sleep(max(0.0, 11 - (time.monotonic_ns() - lab.ran().first) / 1e9))
     until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
@@ -130,10 +130,10 @@ def _arrives(leader: Host, standby: Host, number: int) -> None:
 
 
 def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:
-    before = _cpu_ms(standby)
+    before = cpu_ms(standby)
     _arrives(leader, standby, number)
     time.sleep(0.2)  # Its second copy catches up.
-    return _cpu_ms(standby) - before
+    return cpu_ms(standby) - before
 
 
 def _stream(leader: Host, standby: Host, numbers: Iterator[int], seconds: int) -> list[float]:
