@@ -1,6 +1,7 @@
 """Of a journal only the end is read, unless anything suggests that more has changed."""
 
 import errno
+import mmap
 import os
 from collections.abc import Iterator
 from contextlib import closing
@@ -179,6 +180,14 @@ def test_the_writer_changes_the_beginning_or_the_end(pair: Pair, at: int) -> Non
     pair.writer.overwrite(at)
     pair.line()
     assert pair.is_exact
+
+
+def test_a_mapped_journal_is_read_whole(pair: Pair) -> None:
+    with mmap.mmap(pair.writer.fd, 0) as memory:
+        pair.leader.store.watches.unseen.mapped = frozenset({(1, NAME.encode())})  # By a check.
+        memory[MIDDLE] ^= 1
+        pair.line()
+        assert pair.is_exact
 
 
 def test_the_writer_changes_the_middle_and_appends_nothing(pair: Pair) -> None:
