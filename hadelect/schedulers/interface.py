@@ -173,7 +173,8 @@ class Module:
     recipe: Callable[[], Recipe]
     service: Callable[[Callable[[], Config]], Service] | None = None  # HAD_SCHEDULER needs this.
     advertiser: Callable[[], Advertiser] | None = None
-    # The scheduler only appends to the files of these names, or replaces them by a rename.
+    # The scheduler only appends to the files of these names, and keeps them open.
+    # It may replace them by a rename.
     append_only: tuple[str, ...] = ()
 
 

@@ -81,7 +81,7 @@ def test_there_are_journals_only_with_the_line_that_names_their_module(tmp_path:
     for module in MODULES:
         named = replace(without, scheduler=module.name)
         assert append_only_of(named) == module.append_only
-        assert rules_of(named).compares_in_background
+        assert rules_of(named).compares_in_background == bool(module.append_only)
 
 
 def test_a_line_reads_only_the_end_on_both_members(pair: Pair, monkeypatch) -> None:

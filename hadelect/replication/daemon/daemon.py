@@ -74,6 +74,7 @@ from hadelect.runtime.reload import Outcome, Reloader
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.threads import in_a_thread
+from hadelect.schedulers.table import append_only_of
 from hadelect.supervisor.linux import Notifier, boot_id
 
 # --- The gRPC servers ---
@@ -176,7 +177,7 @@ def rules_of(config: Config) -> ReplicationRules:
         interval_ms=_millis(spec.interval),
         max_lag_ms=_millis(spec.max_lag),
         flush_ms=_millis(spec.flush_timeout),
-        compares_in_background=bool(config.scheduler),
+        compares_in_background=bool(append_only_of(config)),
     )
 
 

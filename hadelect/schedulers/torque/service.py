@@ -11,6 +11,7 @@ from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
+from hadelect.core.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import (
     LONGEST_COMPLAINT,
@@ -107,7 +108,7 @@ class TorqueService(Service):
         if ran.code != 0 or "server_state" not in settings:
             return self._failure(ran)
         if settings["server_state"].startswith("Terminating"):
-            because = "pbs_server has had a SIGTERM, and refuses jobs; run `hadelect restart`"
+            because = f"pbs_server has had a SIGTERM, and refuses jobs; run `{HADELECT} restart`"
             return Answer(Outcome.FAILED, because, is_ending=True)
         if self._are_jobs_locked(f"@{self._own_server()}" if leads else ""):
             return Answer(Outcome.FAILED, "`qstat -B` works, but `qstat` for a job does not end")
