@@ -120,7 +120,9 @@ def test_htcondor(tmp_path: Path) -> None:
     config = load(DEPLOY / "htcondor" / "hadelect.conf", installed, {})
     assert not config.warnings
     assert config.controllee.argv == (f"{tmp_path}/condor_negotiator", "-f")
-    assert dict(with_built_in_probe(config).errands)["CHECK"] == NEGOTIATOR_PROBE
+    assert (config.scheduler, with_built_in_probe(config).errands) == ("htcondor", ())
+    without = load(DEPLOY / "htcondor" / "hadelect.conf", [*installed, "HAD_SCHEDULER="], {})
+    assert dict(with_built_in_probe(without).errands)["CHECK"] == NEGOTIATOR_PROBE
 
     def condors(file: str, name: str) -> list[str]:
         read = parser.read(DEPLOY / "htcondor" / file, (), {}, builtins("cm1"))

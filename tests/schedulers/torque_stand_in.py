@@ -24,7 +24,7 @@ import sys
 import time
 from pathlib import Path
 
-HOME = Path(sys.argv[0]).parents[1]
+HOME = Path(sys.argv[0]).parent.parent
 STATE = HOME / "server_priv"
 SERVERDB = """\
 <server_db>
