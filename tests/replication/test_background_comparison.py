@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.effects import CompareInBackground
+from hadelect.core.versions import Lineage
 from hadelect.replication.files import file_tree
+from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import inotify, watches
 from tests.replication.daemons import Had, pool, until
@@ -118,6 +120,38 @@ def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: 
     line(leader, standby)
     assert tree(standby.spool) == tree(shadow_of(standby)) == tree(leader.spool)
     assert standby.store.rotten() == [standby.spool / name]
+
+
+def received(leader: Member, standby: Member) -> Lineage:
+    (leader.spool / NAME).write_bytes(b"another line\n")
+    leader.store.watches.unseen.add([(1, NAME.encode())])
+    version = leader.snap()
+    send(leader, standby)
+    return version
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_finding_outlives_an_installation(pair: Pair, change: str) -> None:
+    leader, standby = pair
+    version = received(leader, standby)
+    CHANGES[change](standby.spool)
+    assert compare(standby, is_written=False)
+    standby.store.install(version)
+    line(leader, standby)
+    assert same(leader, standby)
+
+
+@pytest.mark.parametrize("change", [*CHANGES, "rot"])
+def test_a_received_version_with_damage_is_fetched_again(pair: Pair, change: str) -> None:
+    leader, standby = pair
+    version = received(leader, standby)
+    CHANGES.get(change, lambda spool: rot(standby, spool / "deep/er/file"))(shadow_of(standby))
+    compare(standby, is_written=False)
+    with pytest.raises(GoneError):
+        standby.store.install(version)
+    send(leader, standby)
+    standby.store.install(version)
+    assert same(leader, standby)
 
 
 def test_a_standby_with_rot_in_its_live_files_is_not_clean(pair: Pair) -> None:

@@ -111,7 +111,10 @@ class BackgroundComparison:
                 waiting.append(row.path)
             yield
 
-    def _report(self, side: int, entry: EntryPath) -> None:
+    def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
+        """The sides may change places before the report is read, so it is also filed by side."""
+        if not self._is_schedulers(side):
+            self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
             self._parts.watches.unseen.add([entry])
             self._has_found = True
@@ -154,10 +157,7 @@ class BackgroundComparison:
             os.close(fd)
 
     def _report_content(self, side: int, row: Row) -> None:
-        entry = row.root, row.path
-        self._report(side, entry)
+        entry, found = (row.root, row.path), self._tree(side, row.root).stat(row.path)
+        self._report(side, entry, is_rot=found is not None and row.sign(side) == signature(found))
         if side == self._live:
             self._journals.suspect(entry)
-        found = self._tree(side, row.root).stat(row.path)
-        if not self._is_schedulers(side) and found and row.sign(side) == signature(found):
-            self._parts.rot_check.add(side, entry)

@@ -438,17 +438,23 @@ class RotCheck:
     def __init__(self) -> None:
         self._next = (-1, b"", 0)  # Root, path, block.
         self._rotten: list[tuple[int, bytes]] = []
-        self._added: tuple[set[EntryPath], set[EntryPath]] = set(), set()  # By side.
+        self._added: tuple[dict[EntryPath, bool], ...] = {}, {}  # By side; True means rot.
 
-    def add(self, side: int, entry: EntryPath) -> None:
-        """Note a damaged file. It is repaired when that side is the shadow."""
-        self._added[side].add(entry)
+    def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
+        """Note an entry that differs from its version. It is repaired when it is in the shadow."""
+        self._added[side][entry] = is_rot
+
+    def has_added(self, side: int) -> bool:
+        return bool(self._added[side])
 
     def doubt_added(self, shadow: Shadow) -> None:
-        """Mark the files from add() as doubtful; within a transaction."""
+        """Mark what still differs of the entries from add() as doubtful; within a transaction."""
         added = self._added[shadow.side]
-        shadow.doubt(added)
-        self._rotten += sorted(added)
+        rotten = sorted(entry for entry, is_rot in added.items() if is_rot)
+        if added:
+            shadow.survey(set(added))
+        shadow.doubt(rotten)
+        self._rotten += rotten
         added.clear()
 
     def rotten(self) -> list[tuple[int, bytes]]:

@@ -562,6 +562,7 @@ class Store:
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
+        self._doubt_received()
         if line not in {self.received, self.held}:
             raise GoneError(f"version {line.version} was not received: nothing is installed")
         with self._replacing("STATE_FILE", unsaved=unsaved):
@@ -577,6 +578,15 @@ class Store:
             else:  # Our scheduler may have written these files, and never synced them.
                 for root in self._parts.roots:
                     disk.sync_all(root.parent)
+
+    def _doubt_received(self) -> None:
+        """A version in which the comparison has found damage must be received again."""
+        parts = self._parts
+        if self.received is not None and parts.rot_check.has_added(1 - parts.catalog.live):
+            with store_errors("the shadow of STATE_FILE"), parts.catalog.transaction():
+                parts.survey(parts.catalog.shadow_number)
+            parts.watches.surveyed()
+            self._read_held()
 
     @contextlib.contextmanager
     def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
