@@ -132,6 +132,7 @@ def reloaded(old: Config, new: Config) -> Config:
         members=old.members,
         witnesses=old.witnesses,
         arbitration=old.arbitration,
+        scheduler=old.scheduler,
         controllee=replace(
             old.controllee,
             argv=program.argv,

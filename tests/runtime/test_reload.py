@@ -500,6 +500,12 @@ async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> No
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
 
 
+def test_the_scheduler_module_stays_until_a_restart(tmp_path: Path) -> None:
+    me = addresses(1)
+    without = written(config_of(me[0], me, tmp_path))
+    assert reload_module.reloaded(replace(without, scheduler="slurm"), without).scheduler == "slurm"
+
+
 def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
     """Every name of the schema has its text."""
     me = addresses(1)
