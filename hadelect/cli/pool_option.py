@@ -1,7 +1,7 @@
 """--pool-name: which of this machine's pools a command is for.
 
-1. The option counts first, then $HADELECT_POOL_NAME. Without both, a configuration file in the
-   directory of a named pool gives that name.
+1. The option counts first, then the place of a file that --config names, then $HADELECT_POOL_NAME,
+   and then the place of $HADELECT_CONFIG.
 2. The name is put into the environment, where the daemons and the hooks find it.
 3. Other modules are imported only when they are needed: `hadelect had` does not wait for them.
 """
@@ -42,13 +42,20 @@ def after_pool_option(args: list[str]) -> int:
 
 
 def follow_config(config: str | None) -> None:
-    """Take the name from the path of the configuration, unless a pool was named."""
-    context, path = click.get_current_context(), config or os.environ.get(CONFIG)
-    if path and _named(context) is None:
-        from hadelect.config.places import name_in  # noqa: PLC0415 - See rule 3.
+    """Take the name from the path of the configuration. Raises UsageError for another typed name.
 
-        if name := name_in(Path(path)):
-            _select(context, name)
+    `config` is the typed path, which is stronger than both variables.
+    """
+    context = click.get_current_context()
+    path = config or (os.environ.get(CONFIG) if _named(context) is None else None)
+    if not path:
+        return
+    from hadelect.config.places import name_in  # noqa: PLC0415 - See rule 3.
+
+    if (name := name_in(Path(path))) is not None:
+        if context.meta.get(TYPED, name) != name:
+            raise click.UsageError(f"{OPTION} and --config name two pools; name one", context)
+        _select(context, name)
 
 
 def follow_file(path: str, name: str) -> None:

@@ -16,11 +16,13 @@ def conf_of(name: str, root: Path = Path("/")) -> Path:
     return root / path.relative_to("/")
 
 
-def name_in(conf: Path) -> str:
-    """Return the name of the pool whose main file has this path, or ""."""
+def name_in(conf: Path) -> str | None:
+    """Return the name of the pool whose main file has this path, or None for another place."""
+    if conf.absolute() == DEFAULT_PATH:
+        return ""
     name = conf.absolute().parent.name
     ending = conf_of(name).parts[-4:]
-    return name if pool_name.is_valid(name) and conf.absolute().parts[-4:] == ending else ""
+    return name if pool_name.is_valid(name) and conf.absolute().parts[-4:] == ending else None
 
 
 def pool_names(root: Path = Path("/")) -> list[str]:

@@ -68,6 +68,8 @@ def test_every_command_has_the_option() -> None:
         ("retry --pool-name ''", {CONFIG: "hadelect/pools/a/hadelect.conf", NAME: "a"}, ""),
         ("retry", {CONFIG: "hadelect/pools/a/hadelect.conf"}, "a"),
         ("retry --config hadelect/pools/b/hadelect.conf", {}, "b"),
+        ("retry --config hadelect/pools/b/hadelect.conf", {NAME: "a"}, "b"),
+        ("retry --config hadelect/hadelect.conf", {NAME: "a"}, ""),
     ],
 )
 def test_which_pool_is_meant(line: str, environ: dict[str, str], meant: str) -> None:
@@ -76,6 +78,10 @@ def test_which_pool_is_meant(line: str, environ: dict[str, str], meant: str) -> 
     assert f"/{meant}.sock does not exist" in said
     assert f"start `hadelect{meant and ' --pool-name '}{meant} had`" in said
     assert (pool_name.chosen(), os.environ.get(NAME)) == ("", None)
+
+
+def test_the_option_and_the_file_must_name_one_pool() -> None:
+    assert "two pools" in typed("retry --pool-name a --config hadelect/hadelect.conf").stderr
 
 
 def test_a_unit_may_name_another_file_for_its_pool(etc: Path) -> None:
