@@ -8,14 +8,13 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from hadelect.config.model import CheckSpec, Config, ErrandSpec, ExternalSpec
+from hadelect.config.model import MODULE_PROBE_SECONDS, CheckSpec, Config, ErrandSpec, ExternalSpec
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
 ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
 PROBE_SUFFIXES = ("_INTERVAL", "_TIMEOUT", "_FAILURES")
-MODULE_PROBE_SECONDS = 40.0  # A busy scheduler makes its users wait half a minute, too.
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 

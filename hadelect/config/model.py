@@ -74,13 +74,16 @@ class ErrandSpec:
     timeout: float
 
 
+MODULE_PROBE_SECONDS = 40.0  # A busy scheduler makes its users wait half a minute, too.
+
+
 @frozen_struct
 class CheckSpec:
     """How often the probe runs, and how many failures in a row count."""
 
     interval: float = 10.0
     failures: int = 3
-    timeout: float = 0.0  # This is only for the probe of HAD_SCHEDULER.
+    timeout: float = MODULE_PROBE_SECONDS  # This limits the questions of HAD_SCHEDULER.
     is_tuned: bool = False  # The administrator has set one of these three.
 
 

@@ -9,6 +9,7 @@ import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from hadelect.config.errors import printable
 from hadelect.schedulers.recipe import SYSTEM_PATH
@@ -38,8 +39,18 @@ def find_tool(name: str, beside: str = "") -> str | None:
 
 
 def run_tool(
-    argv: Sequence[str], seconds: float, environ: Mapping[str, str] | None = None, given: str = ""
+    argv: Sequence[str],
+    seconds: float,
+    environ: Mapping[str, str] | None = None,
+    given: str = "",
+    user: str = "",
 ) -> Ran:
+    """Root runs the tool as `user`, if that is given."""
+    rights: dict[str, Any] = {}
+    if user and os.geteuid() == 0:
+        if (account := account_of(user)) is None:
+            return Ran(127, complaint=f"there is no user {user}")
+        rights, environ = _rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
     try:
         done = subprocess.run(
             argv,
@@ -50,6 +61,7 @@ def run_tool(
             errors="replace",
             timeout=seconds,
             check=False,
+            **rights,
         )
     except subprocess.TimeoutExpired:
         return Ran(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
@@ -146,10 +158,12 @@ def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
     """Raises OSError, also if this process may not become that user."""
     if account.pw_uid == 0:
         return False
-    groups = os.getgrouplist(account.pw_name, account.pw_gid)
     questions = [word for right in rights for word in ("-a", f"-{right}", str(path))]
     argv = (find_tool("test") or "test", *questions[1:])
-    asked = subprocess.run(
-        argv, user=account.pw_uid, group=account.pw_gid, extra_groups=groups, check=False
-    )
-    return asked.returncode == 1
+    return subprocess.run(argv, check=False, **_rights_of(account)).returncode == 1
+
+
+def _rights_of(account: pwd.struct_passwd) -> dict[str, Any]:
+    """Return the options with which `subprocess` starts a program as this user."""
+    groups = os.getgrouplist(account.pw_name, account.pw_gid)
+    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}

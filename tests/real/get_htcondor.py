@@ -102,6 +102,16 @@ class Negotiator(Batch):
         self.numbers = itertools.count(10**6)  # Apart from those of the other judge.
 
     def add_central_manager(self) -> None:
+        """A job runs through these steps."""
+        script = "echo >> /shared/first; until [ -e /shared/added ]; do sleep 1; done"
+        job = self.login.sh(as_user("bob", submit("first", script, is_held=False))).split()[-1]
+        self.login.wait_for("test -e /shared/first")
+        self._follow_the_steps()
+        self.login.sh("touch /shared/added")
+        self.login.wait_for(f"condor_history {job} -af ExitCode | grep -x 0")
+        assert self.login.sh("cat /shared/first") == "\n"
+
+    def _follow_the_steps(self) -> None:
         (first, second), login = self.heads, self.login
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
@@ -111,9 +121,10 @@ class Negotiator(Batch):
         steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
         for head in self.heads:
             head.sh(among(steps[head], "cp "))
+        lines = [among(steps[first], name) for name in ("COLLECTOR_HOST", "SCHEDD.", "DEAD_")]
         for machine in self.machines:
-            machine.write(f"{CONFIG}/50-collectors.config", among(steps[first], "COLLECTOR_HOST"))
-        login.sh("condor_reconfig; sync")
+            machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
+        login.sh(f"condor_reconfig; {among(steps[first], 'condor_restart')}; sync")
         for head in (second, first):
             head.sh(among(steps[head], "condor_reconfig"))
         _start_hadelect(self.heads, steps[first], login)

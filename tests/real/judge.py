@@ -32,7 +32,7 @@ MOST_HELD = 2000
 HADELECT = r"hadelect(?: --pool-name \S+)?"
 # An administrator types these at once. All other advice needs a decision.
 SIMPLE_ADVICE = re.compile(
-    rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_reconfig -pool [^`]*)`"
+    rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_status [^`]*condor_reconfig)`"
 )
 ALARM = re.compile(rf"^degraded: ([^:]+):\d+: .*`({HADELECT} state forget [^`]*)`", re.MULTILINE)
 

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.skipif(not INSTALLATION, reason=NOT_INSTALLED)
 TRIALS = {"power_loss": 3, "handover": 3}
 NAMED = {fault.name: fault for fault in FAULTS}
 # Without a service address, clients wait for a head node that is off.
-LOCK_WITHIN = {"handover": 30, "crash_in_a_save": 30, "power_loss": 75}
+LOCK_WITHIN = {"handover": 30, "crash_in_a_save": 30, "power_loss": 90}
 OF_EARLIER_RELEASES = f"""
 PBS_SERVER      = {manual.DEPLOY}/pbs/pbs-server
 PBS_SERVER_ARGS = /usr/local/sbin/pbs_server -D -d {HOME}

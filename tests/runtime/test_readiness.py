@@ -17,7 +17,7 @@ LEADER = "cm2:51450"
 
 def member(*argv, ready=None):
     members = [Address(f"cm{number}:51450", f"cm{number}", 51450) for number in (1, 2, 3)]
-    controllee = SimpleNamespace(argv=argv, environment=())
+    controllee = SimpleNamespace(argv=argv, environment=(), user="")
     return SimpleNamespace(me=members[0], members=members, ready=ready, controllee=controllee)
 
 
@@ -69,14 +69,16 @@ NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
             {"cm1": (3, 1), "cm2": (0, 0), "cm3": (100, 1)},
             (
                 "the collector on cm1 knows 3 of 100 slots; to fill it now,"
-                " run `condor_reconfig -pool cm3 -all -startd` twice"
+                " run `condor_status -pool cm3 -af MyAddress | sort -u | xargs condor_reconfig`"
+                " twice"
             ),
         ),
         (
             {"cm1": (99, 0), "cm2": (99, 1)},
             (
                 "the collector on cm1 knows 0 of 1 users with idle jobs; to fill it now,"
-                " run `condor_reconfig -pool cm2 -all -schedd` twice"
+                " run `condor_status -pool cm2 -submitters -af MyAddress | sort -u | xargs"
+                " condor_reconfig` twice"
             ),
         ),
         ({"cm2": (100, 1)}, "the collector on cm1 does not answer"),

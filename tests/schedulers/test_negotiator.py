@@ -11,7 +11,7 @@ from hadelect.config.model import Address, CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor.accounting import ads_in
-from hadelect.schedulers.htcondor.tools import collector_entry
+from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import default_environment, service_of, wrong_module
 from tests.configs import config_in
@@ -26,14 +26,12 @@ class Head:
     def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
         self.home = home
         install(home, "condor_config_val", CONFIG_VAL)
-        install(home, "condor_status", "echo '\"cm1\"'")
+        install(home, "condor_status", "echo cm1")
         self.configure()
         environment = (("CONDOR_CONFIG", f"{home}/conf"),)
         spec = ControlleeSpec("X", (f"{home}/{program[0]}", *program[1:]), environment)
         config = config_in(home, MEMBERS[0], MEMBERS)
-        self.config = replace(
-            config, controllee=spec, scheduler=scheduler, check=CheckSpec(timeout=30)
-        )
+        self.config = replace(config, controllee=spec, scheduler=scheduler)
         self.service = service_of(lambda: self.config)
 
     def configure(self, *lines):
@@ -110,7 +108,15 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     head.knows(slots="<10.0.0.4:9618> 5")
     assert head.severities() == [Severity.WARNING]
     head.knows(master=f"<10.0.0.3:9618?sock=m> {2**32}")
+    assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master is heard"
+    head.knows(slots=f"<10.0.0.3:9618> {2**32}")
     assert head.severities() == []
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_the_tools_have_only_the_rights_of_the_scheduler():
+    tools = Tools(["condor_negotiator"], os.environ, "nobody")
+    assert tools.run("id", "-un").output == "nobody\n"
 
 
 @pytest.mark.parametrize(

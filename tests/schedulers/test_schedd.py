@@ -1,5 +1,6 @@
 """The schedd gives no cluster id twice, and the clusters that were lost are named."""
 
+import ipaddress
 import subprocess
 from pathlib import Path
 
@@ -7,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.config.model import ControlleeSpec
+from hadelect.config.model import CheckSpec, ControlleeSpec, ServiceAddress
+from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.service.saved_jobs import SavedJobs
@@ -15,6 +17,7 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.instance import PoolScheduler, Process
 from hadelect.schedulers.service import LostJob
 from tests.configs import replicating
+from tests.schedulers.condor_tools import install
 from tests.schedulers.test_negotiator import Head
 
 START = "107 1 CreationTimestamp 1700000000\n101 0.0 Job Machine\n103 0.0 NextClusterNum 1\n"
@@ -110,6 +113,40 @@ def test_without_an_address_status_says_what_is_missing(head):
     answer = head.service.ask(leads=True)
     assert answer.outcome is Outcome.UNKNOWN
     assert "HAD_SERVICE_ADDRESS" in answer.because
+
+
+@pytest.fixture
+def serving(head):
+    address = ServiceAddress(ipaddress.ip_interface("10.0.0.100/24"), "")
+    head.config = replace(head.config, service_address=address)
+    for tool in ("condor_q", "condor_ping"):
+        install(head.home, tool, "true")
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+    return head
+
+
+@pytest.mark.parametrize("tool", ["condor_q", "condor_ping"])
+def test_a_silent_schedd_has_failed(serving, tool):
+    """The real tools give up by themselves, unless their limits are multiplied."""
+    install(serving.home, tool, '[ "$_CONDOR_TOOL_TIMEOUT_MULTIPLIER" ] && exec sleep 600')
+    serving.config = replace(serving.config, check=CheckSpec(timeout=1))
+    assert serving.service.ask(leads=True).outcome is Outcome.FAILED
+
+
+def test_a_schedd_that_no_collector_knows_starts_no_job(serving):
+    def texts_with(known):
+        install(serving.home, "condor_status", f"echo '{known}'")
+        serving.service.tend()
+        return [one.text[:18] for one in serving.service.obstacles(leads=True, in_doubt=False)]
+
+    assert [texts_with("<10.0.0.3:9618>") for _ in range(3)] == [[], [], ["no collector knows"]]
+    assert texts_with("<10.0.0.100:9615?addrs=10.0.0.100-9615>") == []
+
+
+def test_the_queue_must_be_in_the_state_also_on_a_shared_disk(head):
+    head.config = replace(head.config, state_files=(head.home / "shared",))
+    texts = [one.text for one in head.service.obstacles(leads=False, in_doubt=False)]
+    assert any("would have another queue" in text for text in texts)
 
 
 @pytest.mark.parametrize(("spool", "is_ours"), [("/var/spool/condor", False), ("/ha", True)])

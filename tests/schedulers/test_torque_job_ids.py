@@ -31,8 +31,8 @@ class State:
             JOB.format(number) if text is None else text
         )
 
-    def log(self, kind, number):
-        with (self.path / "accounting/20261229").open("a") as log:
+    def log(self, kind, number, day=29):
+        with (self.path / f"accounting/202612{day}").open("a") as log:
             log.write(f"12/29/2026 08:00:00;{kind};{number}.head1;queue=batch\n")
 
     def start(self, given=0, *, is_unplanned=True):
@@ -74,6 +74,13 @@ def test_the_copy_has_the_id_of_a_job_but_not_the_job(state):
     assert plan.void == (101, 102 + MARGIN)
     assert plan.lost == (LostJob(101, "", "", str(state.copies / "101.sh")),)
     assert (state.copies / "101.sh").read_text() == "echo\n"
+
+
+def test_jobs_that_have_ended_days_ago_are_not_void(state):
+    state.save(901)
+    for kind, number, day in (("Q", 900, 25), ("E", 900, 25), ("E", 6, 26), ("E", 7, 27)):
+        state.log(kind, number, day)
+    assert state.start().void[0] == 901
 
 
 def test_without_an_accounting_log_a_missing_job_may_have_ended(state):

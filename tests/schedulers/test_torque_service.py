@@ -25,7 +25,8 @@ from tests.e2e.lab import until
 from tests.schedulers import torque_stand_in
 
 ME = Address("localhost:1", "localhost", 1)
-PROGRAMS = ("pbs_server", "pbs_sched", "trqauthd", "qstat", "qsub", "qterm", "pbsnodes", "momctl")
+COMMANDS = ("qmgr", "qstat", "qsub", "qterm", "pbsnodes", "momctl")
+PROGRAMS = ("pbs_server", "pbs_sched", "trqauthd", *COMMANDS)
 
 
 class Head:
@@ -40,7 +41,7 @@ class Head:
             (home / "bin" / name).write_text(text)
             (home / "bin" / name).chmod(0o755)
         files = {"server_name": "localhost\n", "nodes": "n1  free\n", "managers": ""}
-        files |= {"running": "", "refusing": ""}
+        files |= {"running": "", "refusing": "", "cycles": ""}
         for name, text in files.items():
             (home / name).write_text(text)
         (self.state / "serverdb").write_text(torque_stand_in.SERVERDB.format(100))
@@ -288,3 +289,17 @@ def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
     assert not list(wrong_module(config))
     assert "without that script" in next(advice_on(config))
     assert not list(advice_on(head.config))
+
+
+def test_a_cycle_begins_when_more_nodes_report_unless_scheduling_is_off(head, monkeypatch):
+    def cycles_with(listed):
+        (head.home / "nodes").write_text(listed)
+        head.service.ask(leads=True)
+        head.service.tend()
+        return (head.home / "cycles").read_text().count("set server scheduling = True")
+
+    monkeypatch.setattr(nodes, "AGAIN_SECONDS", 0)
+    lists = ("a down\nb down\n", "a free\nb down\n", "a free\nb down\n", "a free\nb free\n")
+    assert [cycles_with(listed) for listed in lists] == [0, 1, 1, 2]
+    (head.home / "no-scheduling").touch()
+    assert cycles_with("a free\nb free\nc free\n") == 2

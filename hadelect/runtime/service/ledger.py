@@ -71,7 +71,7 @@ class Ledger:
         note = (
             f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes: job ids"
             f" {entry.first_void} to {entry.last_void} are void; `{HADELECT} lost` names the jobs"
-            f" that are known ({entry.lost_jobs})"
+            f" that are known{f' (at least {entry.lost_jobs})' if entry.lost_jobs else ''}"
         )
         return [note]
 

@@ -17,7 +17,8 @@ ANSWER_SECONDS = 20.0
 # Not `-startd`: that lists one ad for each machine, which comes long after its slots.
 KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "IdleJobs > 0")}
 # The daemons that send each kind. Two collectors that are reconfigured at once block each other.
-SENDERS = {"slots": "-startd", "users with idle jobs": "-schedd"}
+# `condor_reconfig -all -startd` would not do, because it needs those ads of the machines.
+SENDERS = {"slots": "-af MyAddress", "users with idle jobs": "-submitters -af MyAddress"}
 
 Counts = dict[str, int]  # By kind.
 
@@ -38,7 +39,8 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
             pool = shlex.quote(collectors[fullest])
             return (
                 f"the collector on {me.host} knows {ours[kind]} of {most} {kind}; to fill it now,"
-                f" run `condor_reconfig -pool {pool} -all {SENDERS[kind]}` twice"
+                f" run `condor_status -pool {pool} {SENDERS[kind]} | sort -u | xargs"
+                " condor_reconfig` twice"
             )
     return ""
 

@@ -1,17 +1,15 @@
 """What HTCondor's own tools say about a daemon that hadelect runs."""
 
 import os
-import pwd
-import subprocess
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
 
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ErrandSpec, PoolView
 from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.interface import Findings, Program, StatePlace, is_path
+from hadelect.schedulers.machine import run_tool
 
 NEGOTIATOR, SCHEDD = "condor_negotiator", "condor_schedd"
 JOB_LOG = "job_queue.log"
@@ -70,12 +68,16 @@ class CondorDaemon(Program):
     def needs_warm_up(self) -> bool:
         return self.started == NEGOTIATOR
 
+    @property
+    def _tools(self) -> Tools:
+        return Tools(self.argv, self.environ, self.spec.user)
+
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        return collectors.lacks_ads(Tools(self.argv, self.environ), me, members)
+        return collectors.lacks_ads(self._tools, me, members)
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
         because = f"the collector on {me.host} knows no slots or no idle jobs, and another does"
-        return collectors.could_match_instead(Tools(self.argv, self.environ), me, members), because
+        return collectors.could_match_instead(self._tools, me, members), because
 
     @staticmethod
     async def check_machines(pool: PoolView, seconds: float) -> Findings:
@@ -105,11 +107,10 @@ def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> Sta
         return None
     # Old releases have only the second variable.
     for variable, name in (("ACCOUNTANT_DATABASE_FILE", ""), ("SPOOL", "Accountantnew.log")):
-        try:
-            value = _output([*command, variable], environ, scheduler.user)
-        except (OSError, KeyError, ValueError, subprocess.TimeoutExpired):
+        ran = run_tool([*command, variable], ANSWER_SECONDS, environ, user=scheduler.user)
+        if ran.code is None:
             return None
-        if value:
+        if ran.code == 0 and (value := ran.output.strip()):
             source = f"`condor_config_val -subsystem NEGOTIATOR {variable}`"
             return StatePlace(Path(value, name), source) if is_path(value) else None
     return None
@@ -127,22 +128,3 @@ def _config_val_command(argv: Sequence[str]) -> list[str]:
         elif option in {"-c", "-config"}:
             command += ["-root-config", value]
     return command if tool else []
-
-
-def _output(command: list[str], environ: Mapping[str, str], user: str) -> str:
-    """Run it with no more rights than the scheduler has; "" = it failed."""
-    rights: dict[str, Any] = {}
-    if user and os.geteuid() == 0:
-        account = pwd.getpwnam(user)
-        groups = os.getgrouplist(user, account.pw_gid)
-        rights = {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
-    done = subprocess.run(
-        command,
-        env=environ,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        timeout=ANSWER_SECONDS,
-        check=False,
-        **rights,
-    )
-    return "" if done.returncode else os.fsdecode(done.stdout).strip()

@@ -7,7 +7,7 @@ from pathlib import Path
 from hadelect.config import parser, values
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
-from hadelect.schedulers.htcondor.program import NEGOTIATOR, SCHEDD, USUAL_CONFIGS
+from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, USUAL_CONFIGS
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.recipe import (
     Pool,
@@ -24,6 +24,8 @@ SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
     *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
 )
+# deploy/htcondor/50-central-managers.config has the same lines, and says why.
+FOR_A_DEAD_COLLECTOR = ("SCHEDD.QUERY_TIMEOUT = 5", "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30")
 
 
 class CondorRecipe(Recipe):
@@ -100,13 +102,20 @@ NEGOTIATOR_ARGS = -f
         wanted = dict.fromkeys(
             [*known, *(collector_entry(one.host, known) for one in pool.members)]
         )
-        if list(wanted) != known:
-            text = (
-                "On every machine of the pool, write this line into a file of HTCondor's config.d."
-                " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
-            )
-            steps.append(Step(text, (f"COLLECTOR_HOST = {', '.join(wanted)}",)))
-        return steps
+        collectors = [f"COLLECTOR_HOST = {', '.join(wanted)}"] * (list(wanted) != known)
+        write = (
+            "On every machine of the pool, write these lines into a file of HTCondor's config.d."
+            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
+        )
+        restart = (
+            "On every machine with a schedd, now or later; running jobs go on. Until then, that"
+            " schedd may ignore a central manager for minutes after its reboot:"
+        )
+        return [
+            *steps,
+            Step(write, (*collectors, *FOR_A_DEAD_COLLECTOR)),
+            Step(restart, ("condor_restart -schedd",)),
+        ]
 
     def stops(self, pool: Pool) -> list[Step]:
         text = "On every member, last where the negotiator runs (never condor_restart):"
@@ -130,7 +139,11 @@ class ScheddRecipe(CondorRecipe):
         self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}
 
     def lines(self, guard: str) -> str:
-        own = ("_CONDOR_SPOOL=$(STATE_FILE)", f"_CONDOR_SCHEDD_NAME={self.NAME}")
+        own = (
+            "_CONDOR_SPOOL=$(STATE_FILE)",
+            f"_CONDOR_JOB_QUEUE_LOG=$(STATE_FILE)/{JOB_LOG}",
+            f"_CONDOR_SCHEDD_NAME={self.NAME}",
+        )
         return f"""\
 # hadelect checks that users are served, and gives no cluster id twice.
 HAD_SCHEDULER  = schedd

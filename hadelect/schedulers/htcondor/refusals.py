@@ -1,7 +1,8 @@
 """Tells a pool whose machines the collector refuses from a pool that has no execute nodes.
 
 Only the collector's log shows a refusal. An address counts as refused if it stands there more than
-once, and the collector has had no ad from that machine since then.
+once, and the collector has had no ad from that machine since then. If the log says that slots were
+refused, only a slot shows that all is well again.
 """
 
 import contextlib
@@ -16,37 +17,40 @@ from hadelect.schedulers.service import Obstacle, Severity
 
 REFUSAL = re.compile(
     r"^(\S+ \S+) .*?(?:required authentication of (\S+) failed"
-    r"|PERMISSION DENIED to \S+ (?:user )?from host (\S+) for command \d+ \(UPDATE_)",
+    r"|PERMISSION DENIED to \S+ (?:user )?from host (\S+) for command \d+ \(UPDATE_(STARTD)?)",
     re.MULTILINE,
 )
 ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
 REMEMBERED_SECONDS = 660  # A daemon of HTCondor tries again every five minutes.
 MOST_BYTES = 2**20  # One look reads at most so much of the log.
 SHOWN = 3
-SLOTS = ("-constraint", "SlotID == 1", "-limit", "200")
+MASTERS: tuple[str, ...] = ("-master",)
+SLOTS: tuple[str, ...] = ("-constraint", "SlotID == 1", "-limit", "200")
 
 
 class Refusals:
     def __init__(self) -> None:
         self._read = (0, 0)  # The log's inode, and how far we have read it.
-        self._times: dict[str, list[float]] = {}  # The last two refusals of each address.
+        # The last two refusals, by the address and by the kind of ad that would disprove them.
+        self._times: dict[tuple[str, tuple[str, ...]], list[float]] = {}
 
     def obstacles(self, tools: Tools, collector: str, log: Path) -> Iterator[Obstacle]:
         """A pool that still has other slots only gets a warning."""
         with contextlib.suppress(OSError):
             self._follow(log)
         self._times = {
-            address: times
-            for address, times in self._times.items()
+            key: times
+            for key, times in self._times.items()
             if times[-1] > time.time() - REMEMBERED_SECONDS
         }
         if not any(len(times) > 1 for times in self._times.values()):
             return
-        for address, heard_at in _heard(tools, collector, "-master").items():
-            if heard_at > self._times.get(address, [0])[-1]:
-                self._times.pop(address, None)
-        if refused := sorted(one for one, times in self._times.items() if len(times) > 1):
-            has_slots = bool(_heard(tools, collector, *SLOTS).keys() - refused)
+        heard = {kind: _heard(tools, collector, *kind) for kind in (MASTERS, SLOTS)}
+        for (address, kind), times in list(self._times.items()):
+            if heard[kind].get(address, 0) > times[-1]:
+                del self._times[address, kind]
+        if refused := sorted({one for (one, _), times in self._times.items() if len(times) > 1}):
+            has_slots = bool(heard[SLOTS].keys() - refused)
             named = ", ".join(refused[:SHOWN]) + " and others" * (len(refused) > SHOWN)
             yield Obstacle(
                 Severity.WARNING if has_slots else Severity.NOT_READY,
@@ -62,9 +66,10 @@ class Refusals:
             start = file.seek(max(offset if is_same else 0, found.st_size - MOST_BYTES))
             lines = file.read(MOST_BYTES).rpartition(b"\n")[0]
         self._read = (found.st_ino, start + len(lines))
-        for stamp, unknown, denied in REFUSAL.findall(lines.decode(errors="replace")):
+        for stamp, unknown, denied, of_slots in REFUSAL.findall(lines.decode(errors="replace")):
             at = _time_of(stamp) or (time.time() if inode else 0)
-            self._times[unknown or denied] = [*self._times.get(unknown or denied, [])[-1:], at]
+            key = unknown or denied, SLOTS if of_slots else MASTERS
+            self._times[key] = [*self._times.get(key, [])[-1:], at]
 
 
 def _time_of(stamp: str) -> float:

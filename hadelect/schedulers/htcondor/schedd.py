@@ -7,6 +7,7 @@ starts on another copy of job_queue.log. An id here is a cluster id, and stands 
 import contextlib
 import os
 import re
+import shlex
 import sys
 import time
 from collections import defaultdict
@@ -15,14 +16,16 @@ from itertools import pairwise
 from pathlib import Path
 from typing import ClassVar
 
-from hadelect.config import parser
+from hadelect.config import parser, values
 from hadelect.config.model import Config
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD
 from hadelect.schedulers.htcondor.service import CondorService
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory, room_for
+from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
 
 MARGIN = 10_000  # A schedd makes fewer clusters in the half minute that nobody may know of.
@@ -31,6 +34,13 @@ LAST_BYTES = 16 * 2**20  # Lost jobs are looked for in so much of a saved copy's
 OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd) "(.*)"$', re.MULTILINE)
 NUMBERS = [f"SCHEDD_CLUSTER_{name}_VALUE" for name in ("INITIAL", "MAXIMUM", "INCREMENT")]
 NO_ADDRESS = "HAD_SCHEDULER = schedd needs HAD_SERVICE_ADDRESS, and `-p PORT` in SCHEDD_ARGS"
+NOT_ADVERTISED = (
+    "no collector knows the schedd, so no job starts; see its SchedLog, and allow the service"
+    " address to advertise a schedd"
+)
+UNKNOWN_TIMES = 3  # A new schedd may wait 20 s for a collector.
+# Otherwise a tool ends by itself after 20 s, with words that do not tell silence from a refusal.
+PATIENT = {"TOOL_TIMEOUT_MULTIPLIER": "100"}
 
 
 class ScheddService(CondorService):
@@ -50,6 +60,7 @@ class ScheddService(CondorService):
         super().__init__(config)
         self._settings: dict[str, str] = {}  # These are the last that could be read.
         self._read = (b"", 0, 0)  # The log's first line, how far we have read it, and its next id.
+        self._times_unknown = 0  # So often in a row no collector has known this run of the schedd.
 
     def environment(self) -> dict[str, str]:
         """Running jobs find the next schedd, because it has the same address and port.
@@ -91,18 +102,27 @@ class ScheddService(CondorService):
         if not endpoint:
             return Answer(Outcome.UNKNOWN, NO_ADDRESS)
         words = ("condor_q", "-allusers", "-limit", "1", "-af", "ClusterId")
-        ran = tools.run(*words, seconds=seconds, SCHEDD_HOST=endpoint)
+        ran = tools.run(*words, seconds=seconds, SCHEDD_HOST=endpoint, **PATIENT)
         if ran.code != 0:
             is_silent = ran.code is None or "Failed to connect" in ran.errors
             return Answer(
                 Outcome.FAILED if is_silent else Outcome.UNKNOWN, f"`condor_q`: {ran.complaint}"
             )
-        if (
-            tools.run("condor_ping", "-address", f"<{endpoint}>", "WRITE", seconds=seconds).code
-            != 0
-        ):
-            return Answer(Outcome.UNKNOWN, f"`condor_ping -address '<{endpoint}>' WRITE` fails")
+        ping = ("condor_ping", "-address", f"<{endpoint}>", "WRITE")
+        if (code := tools.run(*ping, seconds=seconds, **PATIENT).code) != 0:
+            outcome = Outcome.FAILED if code is None else Outcome.UNKNOWN
+            return Answer(outcome, f"`{shlex.join(ping)}` fails")
         return Answer(Outcome.DONE)
+
+    def tend(self) -> None:
+        """Look whether a collector knows the schedd. Otherwise none of its jobs is matched."""
+        tools, own = self._tools, self._config().me.host
+        named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
+        collectors = sorted(named, key=lambda one: short_name(host_of(one)) != short_name(own))
+        words = ("-schedd", "-af", "MyAddress")
+        known = (tools.run("condor_status", "-pool", one, *words).output for one in collectors)
+        is_known = any(f"<{self._endpoint()}" in addresses for addresses in known)
+        self._times_unknown = 0 if is_known else self._times_unknown + 1
 
     # --- Could this member serve? ---
 
@@ -119,9 +139,11 @@ class ScheddService(CondorService):
             remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
             return [Obstacle(grave, f"the spool {log.parent} is missing; {remedy}")]
         found = list(room_for(log.parent, log.stat().st_size if log.exists() else 0))
-        copied = self._config().replication
-        if copied and not any(log.resolve().is_relative_to(one.resolve()) for one in copied.roots):
-            text = f"STATE_FILE does not contain {log}, so the queue is not replicated"
+        if leads and self._times_unknown >= UNKNOWN_TIMES:
+            found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
+        state = self._config().state_files
+        if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
+            text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
             found.append(Obstacle(grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG"))
         if closed := closed_directory("condor", [log.parent]):
             remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"
@@ -157,7 +179,8 @@ class ScheddService(CondorService):
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """On a shared spool, an unplanned end loses nothing."""
-        settings, self._read = self._read_settings(), (b"", 0, 0)
+        self._read, self._times_unknown = (b"", 0, 0), 0
+        settings = self._read_settings()
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
         is_synced = settings["CONDOR_FSYNC"].lower() in {"", *parser.TRUE}
         may_lack = is_unplanned and (self._config().replication is not None or not is_synced)

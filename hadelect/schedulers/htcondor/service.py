@@ -23,7 +23,8 @@ class CondorService(Service):
 
     @property
     def _tools(self) -> Tools:
-        return Tools(self._argv, {**os.environ, **dict(self._config().controllee.environment)})
+        spec = self._config().controllee
+        return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
 
     def facts(self, *, leads: bool) -> Facts:
         """Defaults are not compared, because they differ while HTCondor is being upgraded."""

@@ -16,9 +16,12 @@ TOOL_SECONDS = 10.0
 
 
 class Tools:
-    def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
-        """`argv` and `environ` are those of the daemon. Its program may be a bare name."""
-        self._program = argv[0]
+    def __init__(self, argv: Sequence[str], environ: Mapping[str, str], user: str = "") -> None:
+        """The arguments are those of the daemon. Its program may be a bare name.
+
+        A `user` may own the tools and the configuration, so they never run with more rights.
+        """
+        self._program, self._user = argv[0], user
         self._environ = {k: v for k, v in environ.items() if k not in NOT_FOR_CONTROLLEES}
         self._reader = ["-subsystem", Path(argv[0]).name.removeprefix("condor_").upper()]
         for option, value in pairwise(argv):
@@ -34,7 +37,7 @@ class Tools:
         beside = self._program if os.sep in self._program else ""
         argv = (find_tool(words[0], beside) or words[0], *words[1:])
         more = {f"_CONDOR_{name}": value for name, value in settings.items()}
-        return run_tool(argv, seconds, {**self._environ, **more}, given)
+        return run_tool(argv, seconds, {**self._environ, **more}, given, self._user)
 
     def settings(self, *names: str) -> dict[str, str]:
         """Return each value as the daemon reads it, or "". Raises OSError with the tool's words."""

@@ -38,6 +38,7 @@ NAMING_SECONDS = (
 )
 NUMBER = re.compile(r"\d+")
 ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)  # Ended, deleted or aborted.
+QUEUED = re.compile(rb"^[^;\n]*;Q;(\d+)", re.MULTILINE)
 OWNER = re.compile(r"<Job_Owner\b[^>]*>([^<@]+)")
 DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)")
 
@@ -90,7 +91,7 @@ class Planner:
         if used == saved and not is_unplanned:
             return StartPlan(saved, finish)
         new, traces = plus(used, MARGIN), self._traces(numbered, counter, deadline)
-        ended = self._ended()
+        ended = self._ended(traces.whole, deadline)
         void = (_first_void(saved, used, traces.whole, ended), plus(new, -1))
         lost = {*traces.damaged, *traces.scripts.keys() - traces.whole} - (ended or set())
         return StartPlan(new, self._command(saved, new), void, self._name(lost, traces, deadline))
@@ -130,17 +131,22 @@ class Planner:
         traces.damaged = {key: path for key, path in traces.damaged.items() if path not in mended}
         return traces
 
-    def _ended(self) -> set[int] | None:
-        """Return the jobs that have ended lately, or None if there is no accounting log."""
-        logs = sorted((self.state / "accounting").glob("[0-9]" * 8))[-2:]  # Each day has a file.
+    def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
+        """Return the jobs that have ended lately, or None if there is no accounting log.
+
+        Each day has a file. We go back to the last day on which a job was queued that is not lost.
+        """
+        logs = sorted((self.state / "accounting").glob("[0-9]" * 8), reverse=True)
+        ended = set[int]()
         try:
-            return (
-                {int(number) for log in logs for number in ENDED.findall(_end_of(log))}
-                if logs
-                else None
-            )
+            for text in map(_end_of, logs):
+                ended.update(map(int, ENDED.findall(text)))
+                queued = set(map(int, QUEUED.findall(text)))
+                if queued & (whole | ended) or time.monotonic() > deadline:
+                    break
         except OSError:
             return None
+        return ended if logs else None
 
     def jobs_between(self, first: int, last: int) -> tuple[LostJob, ...]:
         """Return the jobs with these void ids, if `state` is a saved copy that still has them."""

@@ -27,7 +27,8 @@ class Nodes:
     def __init__(self, run: Callable[..., Ran]) -> None:
         """`run` runs one of TORQUE's commands."""
         self._run = run
-        self._reporting: list[str] = []
+        self.count = 0  # So many nodes report.
+        self._reporting: list[str] = []  # These are some of them.
         self._silent_since: float | None = None
         self._listed_at = self._accepted_at = -math.inf
 
@@ -41,6 +42,7 @@ class Nodes:
         nodes = [node for node in NODE_STATE.findall(ran.output) if "offline" not in node[1]]
         reporting = [name for name, state in nodes if not re.search("down|unknown", state)]
         self._reporting, self._listed_at = reporting[:SAMPLE], time.monotonic()
+        self.count = len(reporting)
         if reporting or not nodes:
             self._silent_since = None
         elif self._silent_since is None:

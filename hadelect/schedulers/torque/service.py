@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from hadelect.config.commands import MODULE_PROBE_SECONDS
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
@@ -39,9 +38,9 @@ from hadelect.schedulers.torque.repair import SERVERDB
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
+CYCLE_SECONDS = 600.0  # This is the default of scheduler_iteration.
 LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
 RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"  # Of the facts.
-WITH_STDERR = ("/bin/sh", "-c", 'exec "$@" 2>&1', "sh")
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
 NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
@@ -60,6 +59,7 @@ class TorqueService(Service):
         self._has_served = False
         self._settings: dict[str, str] = {}
         self._nodes = Nodes(self._run)
+        self._began_at, self._offered = time.monotonic(), 0  # pbs_sched knows so many nodes.
 
     # --- TORQUE's files and tools ---
 
@@ -75,7 +75,7 @@ class TorqueService(Service):
 
     @property
     def _patience(self) -> float:
-        return self._config().check.timeout or MODULE_PROBE_SECONDS
+        return self._config().check.timeout
 
     def _servers(self) -> list[str]:
         try:
@@ -92,12 +92,11 @@ class TorqueService(Service):
     def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> Ran:
         """TORQUE's commands name the cause of a failure before their last line, so we read all."""
         program = self._program
-        argv = (*WITH_STDERR, find_tool(tool, program.argv[0]) or tool, *words)
-        ran = run_tool(argv, seconds, program.environ)
-        if ran.code is None:
-            return Ran(None, complaint=f"{tool} did not end within {seconds:g} s")
-        lines = [line for line in ran.output.splitlines() if line and "Unknown error" not in line]
-        return Ran(ran.code, ran.output, printable("".join(lines[-1:]))[:LONGEST_COMPLAINT])
+        ran = run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, program.environ)
+        output = ran.output + ran.errors
+        lines = [line for line in output.splitlines() if line and "Unknown error" not in line]
+        complaint = printable(lines[-1])[:LONGEST_COMPLAINT] if lines else ran.complaint
+        return Ran(ran.code, output, complaint)
 
     # --- Are users served? ---
 
@@ -141,6 +140,20 @@ class TorqueService(Service):
         is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
+
+    def tend(self) -> None:
+        """Begin a cycle of pbs_sched when more nodes have reported to a new pbs_server.
+
+        Its first cycle finds them down, and in a quiet cluster the next one is ten minutes later.
+        Only setting `scheduling` again begins a cycle, so we look at that setting just before.
+        """
+        server, reporting = self._own_server(), self._nodes.count
+        is_young = time.monotonic() - self._began_at < CYCLE_SECONDS
+        if not is_young or reporting <= self._offered or "pbs_sched" not in self._daemons.look():
+            return
+        if dict(SETTING.findall(self._stat(server).output)).get("scheduling") == "True":
+            ran = self._run("qmgr", "-c", "set server scheduling = True", server)
+            self._offered = reporting if ran.code == 0 else self._offered
 
     # --- Could this member serve? ---
 
