@@ -26,7 +26,7 @@ class Head:
     def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
         self.home = home
         install(home, "condor_config_val", CONFIG_VAL)
-        install(home, "condor_status", "echo cm1")
+        install(home, "condor_status", "echo '\"cm1\"'")
         self.configure()
         environment = (("CONDOR_CONFIG", f"{home}/conf"),)
         spec = ControlleeSpec("X", (f"{home}/{program[0]}", *program[1:]), environment)

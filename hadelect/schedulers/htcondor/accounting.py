@@ -21,17 +21,13 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
 
     A collector or a negotiator that does not answer is not reported here, because `status` does so.
     """
-    is_here = f'Machine == "{tools.settings("FULL_HOSTNAME")["FULL_HOSTNAME"]}"'
-    ours = ("-negotiator", "-constraint", is_here, "-af", "Name")
-    names = tools.run("condor_status", "-pool", own, *ours).output.split()
-    if len(names) != 1:
+    names = tools.run("condor_status", "-pool", own, "-negotiator", "-af:V", "Name").output.split()
+    modular = {"USERPRIO_USE_NEGOTIATOR_MODULAR_QUERY": "true"}
+    asked = tools.run("condor_userprio", "-pool", own, *QUESTION, seconds=CYCLE_SECONDS, **modular)
+    if asked.code != 0 or len(names) != 1:
         return
-    words = ("condor_userprio", "-pool", own, "-name", names[0], *QUESTION)
-    asked = tools.run(*words, seconds=CYCLE_SECONDS, USERPRIO_USE_NEGOTIATOR_MODULAR_QUERY="true")
-    if asked.code != 0:
-        return
-    ads = "\n".join(ads_in(asked.output, f'"{names[0]}"', int(time.time())))
-    others = f'MyType = "Query"\nRequirements = NegotiatorName =!= "{names[0]}"\n'
+    ads = "\n".join(ads_in(asked.output, names[0], int(time.time())))
+    others = f'MyType = "Query"\nRequirements = NegotiatorName =!= {names[0]}\n'
 
     def send(collector: str) -> None:
         advertise = ("condor_advertise", "-pool", collector)
