@@ -4,6 +4,7 @@ The pool has one central manager, cm1. The machine login is submit machine and e
 """
 
 import itertools
+import re
 import shlex
 from collections.abc import Collection, Sequence
 
@@ -121,7 +122,7 @@ class Negotiator(Batch):
         steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
         for head in self.heads:
             head.sh(among(steps[head], "cp "))
-        lines = [among(steps[first], name) for name in ("COLLECTOR_HOST", "SCHEDD.", "DEAD_")]
+        lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = ", step)]
         for machine in self.machines:
             machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
         login.sh(f"condor_reconfig; {among(steps[first], 'condor_restart')}; sync")

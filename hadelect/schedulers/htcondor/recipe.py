@@ -25,7 +25,11 @@ SETTINGS = (
     *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
 )
 # deploy/htcondor/50-central-managers.config has the same lines, and says why.
-FOR_A_DEAD_COLLECTOR = ("SCHEDD.QUERY_TIMEOUT = 5", "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30")
+FOR_A_DEAD_COLLECTOR = (
+    "SCHEDD.QUERY_TIMEOUT = 5",
+    "SCHEDD_INTERVAL = 30",
+    "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
+)
 
 
 class CondorRecipe(Recipe):

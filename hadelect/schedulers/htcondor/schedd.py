@@ -65,14 +65,14 @@ class ScheddService(CondorService):
     def environment(self) -> dict[str, str]:
         """Running jobs find the next schedd, because it has the same address and port.
 
-        It asks the collector beside it first, and shares no log with an ordinary schedd.
+        It asks the collectors in a fixed order, and shares no log with an ordinary schedd.
         """
         address = self._config().service_address
         settings = {
             "USE_SHARED_PORT": "False",
             "HAD_USE_PRIMARY": "True",
             "SCHEDD_LOG": f"$(LOG)/SchedLog.{self._config().pool}",
-            "SCHEDD_INTERVAL": "60",
+            "SCHEDD_INTERVAL": "30",
             **({"NETWORK_INTERFACE": str(address.interface.ip)} if address else {}),
         }
         return {f"_CONDOR_{name}": value for name, value in settings.items()}

@@ -61,12 +61,13 @@ class Daemons:
     def obstacles(self) -> Iterator[Obstacle]:
         """The daemon that starts jobs may be on another host, so it must have been seen here."""
         running = self.look()
-        if AUTHORIZER not in running:
-            yield missing(AUTHORIZER, "no command works and no job starts")
         enabled = (
             name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
         )
-        if not starter_among(running) and (expected := self._seen or next(enabled, "")):
+        expected = "" if starter_among(running) else self._seen or next(enabled, "")
+        if AUTHORIZER not in running:  # Its stop also stops the unit of pbs_sched.
+            yield missing(AUTHORIZER, "no command works and no job starts", expected)
+        elif expected:
             yield missing(expected, "no job starts")
 
 
@@ -74,8 +75,9 @@ def starter_among(names: Iterable[str]) -> str:
     return next((name for name in names if name in JOB_STARTERS), "")
 
 
-def missing(daemon: str, harm: str) -> Obstacle:
-    text = f"{daemon} does not run, so {harm} there; run `systemctl restart {daemon}`"
+def missing(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
+    units = f"{daemon} {other_daemon}".strip()
+    text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
     return Obstacle(Severity.UNABLE, text)
 
 
