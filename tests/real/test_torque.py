@@ -67,7 +67,7 @@ class TestLock(Stories):
             assert (outage.unserved <= LOCK_WITHIN[name], outage.lost) == (True, [])
 
     def test_no_job_stays_running(self, cluster):
-        cluster.node_works()
+        cluster.all_jobs_end()
 
     def test_the_wrapper_goes_on_running_until_the_line_is_added(self, judge, cluster):
         conf = "/etc/hadelect/hadelect.conf"
@@ -96,4 +96,4 @@ class TestReplicated(Stories):
         assert max(outage.unserved for outage in outages) <= fault.within
 
     def test_no_job_stays_running(self, cluster):
-        cluster.node_works()
+        cluster.all_jobs_end()

@@ -7,6 +7,7 @@ its units in usr/lib/systemd/system.
 import contextlib
 import os
 import shutil
+import time
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
@@ -20,7 +21,7 @@ HOME = "/var/spool/torque"
 STATE = f"{HOME}/server_priv"
 ADDRESS, ADDRESS_NAME = "10.0.0.100", "pbs.example.org"
 AS_USER = "runuser -u alice --"
-GHOST_SECONDS = 240
+GHOST_SECONDS = 400  # pbs_mom reports the end of a job again after $prologalarm, which is 300 s.
 
 INSTALL = f"""
 cp -a --no-preserve=ownership /shared/torque/usr /shared/torque/var /
@@ -41,7 +42,7 @@ SETTINGS = (
     "create queue batch queue_type = execution, started = true, enabled = true",
     "set queue batch resources_default.nodes = 1",
     "set server default_queue = batch",
-    "create node login np = 8",
+    "create node login np = 32",
 )
 
 
@@ -58,6 +59,7 @@ class Cluster(Batch):
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "pbs_server")
+        self._active_since: dict[str, float] = {}
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         options = f"{'-h' * is_held} -N {name} -o /dev/null -j oe"
@@ -78,10 +80,22 @@ class Cluster(Batch):
         self.login.tried(f"{AS_USER} qdel {' '.join(map(str, ids))}")
 
     def node_works(self) -> None:
-        """Every job that waits or runs now must end."""
-        active = [name for name, (_, state) in self.jobs().items() if state in "QRE"]
+        """The next fault need not wait for pbs_mom. A job that stays is found at a later call."""
         self.runs_a_job()
-        self.login.write("/root/active", "".join(f" {name} \n" for name in ["none", *active]))
+        now, before = time.monotonic(), self._active_since
+        self._active_since = {name: before.get(name, now) for name in self._active()}
+        assert not [
+            name for name, since in self._active_since.items() if now - since > GHOST_SECONDS
+        ]
+
+    def _active(self) -> list[str]:
+        return [name for name, (_, state) in self.jobs().items() if state in "QRE"]
+
+    def all_jobs_end(self) -> None:
+        """Every job that waits or runs now must end."""
+        names = ["none", *self._active()]
+        self.runs_a_job()
+        self.login.write("/root/active", "".join(f" {name} \n" for name in names))
         left = "grep -Ff /root/active /root/queue | grep ' [QRE] '"
         self.login.wait_for(f"qstat -t > /root/queue && ! {left}", GHOST_SECONDS)
 
