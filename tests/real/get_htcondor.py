@@ -10,8 +10,9 @@ from collections.abc import Collection, Sequence
 
 from tests.real import manual
 from tests.real.batch import Batch
+from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
-from tests.real.manual import all_ok, among
+from tests.real.manual import among
 
 NAMES = ("cm1", "cm2", "login")
 CONFIG = "/etc/condor/config.d"
@@ -129,7 +130,7 @@ class Negotiator(Batch):
         for head in (second, first):
             head.sh(among(steps[head], "condor_reconfig"))
         _start_hadelect(self.heads, steps[first], login)
-        all_ok(first)
+        Judge(self).recovers(may_lose=False)  # The new collector may need the advice of `status`.
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         has_run = f"timeout 280 sh -c 'until [ -e /shared/ran-{name} ]; do sleep 0.2; done'"
