@@ -69,7 +69,9 @@ def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
     lost = {job.id for job in outages[0].lost}
     assert len(lost) >= 3
     cluster.login.wait_for(f"{SCHEDD} lost | grep 'job {max(lost)} '", 60)
-    named = json.loads(cluster.login.sh(f"{SCHEDD} lost --format json"))["losses"][-1]["jobs"]
+    named = json.loads(cluster.login.sh(f"{SCHEDD} lost --format json 2>/dev/null"))["losses"][-1][
+        "jobs"
+    ]
     assert lost <= {job["id"] for job in named}
     assert {(job["user"], job["directory"]) for job in named} == {("alice", "/shared/alice")}
 
