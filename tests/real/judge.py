@@ -34,7 +34,11 @@ HADELECT = r"hadelect(?: --pool-name \S+)?"
 SIMPLE_ADVICE = re.compile(
     rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_status [^`]*condor_reconfig)`"
 )
-ALARM = re.compile(rf"^degraded: ([^:]+):\d+: .*`({HADELECT} state forget [^`]*)`", re.MULTILINE)
+# These must be typed on the head node that `status` names.
+ADVICE_ON_A_HEAD = re.compile(
+    rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*`((?:{HADELECT} state forget|xargs) [^`]*)`",
+    re.MULTILINE,
+)
 
 
 @dataclass(frozen=True)
@@ -146,7 +150,8 @@ class Judge:
     def verdict(self) -> list[Job]:
         """Fail the story if a promise is broken. Return the jobs that were lost, and named."""
         self.cluster.controllers.never_two()
-        assert not self._false_calm, f"`status` was OK while nobody was served: {self._false_calm}"
+        times, self._false_calm = self._false_calm, []  # The next story shall not fail for these.
+        assert not times, f"`status` was OK while nobody was served: {times}"
         self._check_moves()
         return self._check_jobs()
 
@@ -166,7 +171,7 @@ class Judge:
                 typed_at[command] = time.time()
                 print(f"advised: {command}")
                 self.cluster.desk.tried(command)
-            for host, command in ALARM.findall(status.stdout):
+            for host, command in ADVICE_ON_A_HEAD.findall(status.stdout):
                 print(f"advised on {host}: {command}")
                 next(head for head in self.cluster.heads if head.name == host).tried(command)
             time.sleep(2)

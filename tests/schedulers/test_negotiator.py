@@ -10,6 +10,7 @@ import pytest
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.htcondor import startds
 from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
@@ -111,6 +112,32 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master is heard"
     head.knows(slots=f"<10.0.0.3:9618> {2**32}")
     assert head.severities() == []
+
+
+@pytest.mark.parametrize(
+    ("before", "age", "is_missed"),
+    [(["<10.0.0.3:9618>"], 5, True), (["<10.0.0.3:9618>"], 700, False), (["<a:1>", ""], 5, False)],
+    ids=["a new collector", "the nodes stay away", "the pool had scaled to zero"],
+)
+def test_a_new_collector_misses_the_slots_that_the_old_one_knew(
+    head, monkeypatch, before, age, is_missed
+):
+    def texts_with(slots):
+        install(head.home, "condor_status", f"echo '{slots}'; echo '-all'")
+        return [one.text for one in head.service.obstacles(leads=True, in_doubt=False)]
+
+    monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
+    started, kept = head.home / ".collector_address", head.config.state_dir / "startds"
+    kept.parent.mkdir(exist_ok=True)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    started.touch()
+    os.utime(started, (1, 1))
+    assert not any(map(texts_with, before))
+    assert kept.read_text().split() == before[-1].split()
+    os.utime(kept, (2, 2))
+    os.utime(started, (time.time() - age,) * 2)
+    assert [f"condor_reconfig < {kept}" in text for text in texts_with("")] == [True] * is_missed
+    assert texts_with("<10.0.0.3:9618>") == texts_with("") == []
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")

@@ -13,11 +13,16 @@ from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService
+from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.machine import Ran, room_for
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
+SETTINGS = (
+    *("DAEMON_LIST", "ACCOUNTANT_DATABASE_FILE"),
+    *("COLLECTOR_HOST", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
+)
 POLL_SECONDS = 0.25
 ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
 
@@ -40,7 +45,7 @@ class NegotiatorService(CondorService):
         super().__init__(config)
         self._usage = ""  # What the kernel had counted for the negotiator at the last question.
         self._answering = ""  # The host whose collector knew the negotiator at the last question.
-        self._refusals = Refusals()
+        self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
         """A collector that has just started learns of the negotiator in seconds, not minutes."""
@@ -93,9 +98,7 @@ class NegotiatorService(CondorService):
         if config.witness:
             return []
         try:
-            settings = tools.settings(
-                "DAEMON_LIST", "COLLECTOR_HOST", "COLLECTOR_LOG", "ACCOUNTANT_DATABASE_FILE"
-            )
+            settings = tools.settings(*SETTINGS)
         except OSError as error:  # The negotiator that runs has not read this mistake.
             return [Obstacle(Severity.NOT_READY if leads else Severity.UNABLE, str(error))]
         host = config.me.host
@@ -105,7 +108,10 @@ class NegotiatorService(CondorService):
             found += room_for(log.parent, log.stat().st_size if log.exists() else 0)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
             return [*found, Obstacle(Severity.UNABLE, _silent(host, ran))]
-        return [*found, *self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))]
+        found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
+        if address_file := settings["COLLECTOR_ADDRESS_FILE"]:
+            found += self._startds.obstacles(tools, own, Path(address_file), config.state_dir)
+        return found
 
 
 def _negotiators(tools: Tools, collector: str) -> Ran:

@@ -1,0 +1,69 @@
+"""Remembers the execute nodes through a restart of all collectors.
+
+An idle startd reports every five minutes, and a new collector refuses its first report. Until the
+second one, the pool looks as if it had no execute nodes. So each head node keeps the addresses that
+its collector knows in a file. The file tells the two cases apart, and lets one command reach them.
+"""
+
+import contextlib
+import math
+import os
+import re
+import shlex
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from hadelect.schedulers.htcondor.tools import Tools
+from hadelect.schedulers.service import Obstacle, Severity
+
+FILE = "startds"  # In HAD_STATE_DIR, with one address on each line.
+FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
+AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
+ADDRESS = re.compile(r"^<[^\s'\"\\]+>$", re.MULTILINE)  # xargs passes such a line on unchanged.
+
+
+class Startds:
+    def __init__(self) -> None:
+        self._well_at = -math.inf
+
+    def obstacles(
+        self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
+    ) -> Iterator[Obstacle]:
+        """A collector writes its address file when it starts."""
+        if time.monotonic() - self._well_at < AGAIN_SECONDS:
+            return
+        ran, file = (
+            tools.run("condor_status", "-pool", collector, "-af", "MyAddress"),
+            state_dir / FILE,
+        )
+        if ran.code != 0:
+            return
+        known = "".join(f"{address}\n" for address in sorted(set(ADDRESS.findall(ran.output))))
+        with contextlib.suppress(OSError):
+            started_at, kept = its_address_file.stat().st_mtime, _text_of(file)
+            is_older = bool(kept) and file.stat().st_mtime < started_at
+            if not known and is_older and time.time() - started_at < FILLING_SECONDS:
+                yield Obstacle(
+                    Severity.NOT_READY,
+                    "its collector has known no slots since its start, so no job starts; to fill"
+                    f" it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice",
+                )
+                return
+            if is_older or known != kept:
+                _replace(file, known)
+        self._well_at = time.monotonic()
+
+
+def _text_of(file: Path) -> str:
+    return file.read_text(errors="replace") if file.exists() else ""
+
+
+def _replace(file: Path, text: str) -> None:
+    """The file is needed after a power cut."""
+    new = file.with_suffix(".new")
+    with new.open("w") as opened:
+        opened.write(text)
+        opened.flush()
+        os.fsync(opened.fileno())
+    new.rename(file)
