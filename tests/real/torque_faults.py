@@ -49,7 +49,7 @@ def follow_the_steps(cluster: Cluster, command: str) -> None:
     step([login], "sed", "pkill -HUP", "printf")
     step(cluster.heads, "if pgrep", "systemctl disable")
     step(cluster.machines, "echo", "systemctl restart trqauthd")
-    step(cluster.heads, "systemctl enable pbs_sched")
+    step(cluster.heads, "mkdir", "systemctl daemon-reload", "systemctl enable pbs_sched")
     if "--witness" in command:
         adopt = "hadelect state adopt"
         first.sh(f"systemctl enable --now hadelect-replication; {among(printed, adopt)}")
@@ -211,6 +211,14 @@ def pbs_sched_stops(judge, leader, standby):
     takes_over(judge, standby)
     is_degraded(judge, "pbs_sched does not run")
     leader.sh(advice_in(standby, "systemctl restart"))
+
+
+@fault()
+def pbs_sched_exits(judge, leader, standby):
+    """It does so by itself if pbs_server stops in a cycle. Nothing moves."""
+    leader.sh("pkill -KILL -x pbs_sched; sleep 20")
+    assert leader.pids_of("pbs_sched")
+    assert judge.cluster.controllers.leader() is leader
 
 
 @fault(may_lose=True)

@@ -65,7 +65,7 @@ class Daemons:
             name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
         )
         expected = "" if starter_among(running) else self._seen or next(enabled, "")
-        if AUTHORIZER not in running:  # Its stop also stops the unit of pbs_sched.
+        if AUTHORIZER not in running:  # pbs_sched exits without it.
             yield missing(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
             yield missing(expected, "no job starts")

@@ -18,6 +18,13 @@ from hadelect.schedulers.torque.nodes import RELOAD_MOM
 from hadelect.schedulers.torque.program import HOME, SERVER_NAME, STATE, servers_in
 
 CLIENT_RETRY = 60  # Seconds: so long qsub should wait for a pbs_server that moves.
+# pbs_sched exits if pbs_server stops in the middle of a cycle, and its own unit leaves it off.
+DROP_INS = "/etc/systemd/system/pbs_sched.service.d"
+RESTART_PBS_SCHED = (
+    f"mkdir -p {DROP_INS}; printf '%s\\n' '[Unit]' StartLimitIntervalSec=0 '[Service]'"
+    f" Restart=always RestartSec=2 > {DROP_INS}/hadelect.conf",
+    "systemctl daemon-reload",
+)
 
 
 class TorqueRecipe(Recipe):
@@ -83,6 +90,7 @@ PBS_SERVER_START_GRACE  = 120
         (unit_off,) = unit_is_off("pbs_server")
         stop = (f"if pgrep -x pbs_server; then qterm -t quick localhost{port}; fi", unit_off)
         scheduler = starter_among(running_daemons()) or "pbs_sched"
+        restarts = RESTART_PBS_SCHED if scheduler == "pbs_sched" else ()
         tell_clients = (f"echo {names} > {self._home / SERVER_NAME}", "systemctl restart trqauthd")
         return [
             Step("On every member, stop pbs_server; jobs run on:", stop),
@@ -91,6 +99,6 @@ PBS_SERVER_START_GRACE  = 120
             ),
             Step(
                 "On every member, run the daemon that starts jobs. It must read server_name again:",
-                (f"systemctl enable {scheduler}; systemctl restart {scheduler}",),
+                (*restarts, f"systemctl enable {scheduler}; systemctl restart {scheduler}"),
             ),
         ]
