@@ -20,9 +20,9 @@ from hadelect.schedulers.torque.program import HOME, SERVER_NAME, STATE, servers
 CLIENT_RETRY = 60  # Seconds: so long qsub should wait for a pbs_server that moves.
 # pbs_sched exits if pbs_server stops in the middle of a cycle, and its own unit leaves it off.
 DROP_INS = "/etc/systemd/system/pbs_sched.service.d"
+DROP_IN = "'[Unit]' StartLimitIntervalSec=0 '[Service]' Restart=always RestartSec=2"
 RESTART_PBS_SCHED = (
-    f"mkdir -p {DROP_INS}; printf '%s\\n' '[Unit]' StartLimitIntervalSec=0 '[Service]'"
-    f" Restart=always RestartSec=2 > {DROP_INS}/hadelect.conf",
+    f"mkdir -p {DROP_INS}; printf '%s\\n' {DROP_IN} > {DROP_INS}/hadelect.conf",
     "systemctl daemon-reload",
 )
 
