@@ -5,6 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from hadelect.core.events import HoldPool, Restart, Shutdown
+from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Accept, AskRestore
 from hadelect.core.versions import Version
 from hadelect.core.vocabulary import Hold
@@ -17,6 +18,18 @@ if TYPE_CHECKING:
 
 CONSENT_AGAIN_MS = 5_000  # An operator looks again whether it is still refused.
 ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these numbers.
+
+
+def blackout_far_ahead(pool: "Pool") -> None:
+    """No version is taken for long, and then all machines lose power. Chance hardly does both."""
+    world = pool.world
+    world.referees.settled = False
+    pool.faults = replace(pool.faults, unsynced=1.0)
+    for store in pool.stores.values():
+        store.full = True
+    world.run_for(world.dice.randint(20_000, 60_000))
+    for machine in world.machines.values():
+        machine.power_off()
 
 
 class ReplicaChaos:

@@ -38,7 +38,12 @@ from tests.simulator.limits import LimitReached
 from tests.simulator.mistakes import found_second_pool
 from tests.simulator.operator_day import OperatorDay, milder
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.replica_chaos import ReplicaChaos, consent, restart_if_deleted
+from tests.simulator.replica_chaos import (
+    ReplicaChaos,
+    blackout_far_ahead,
+    consent,
+    restart_if_deleted,
+)
 from tests.simulator.replica_chaos import heal as heal_replication
 from tests.simulator.replica_faults import draw_replication, replicated
 from tests.simulator.replication import replicate
@@ -47,6 +52,7 @@ from tests.simulator.world import REAL_CORE, Core, World
 LOOK_MS = 50  # How often liveness is looked at.
 CALM_MS = 15_000
 CONSENT_MS = 20_000  # How long an operator lets a pool without a leader alone.
+FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
 LOCKED = 1 / 4  # So many pools are in mode lock.
 KINDS = {"bad": 7, "aimed": 3, "harmless": 2, "last": 1}  # How often each kind of day is drawn.
 
@@ -137,6 +143,10 @@ def live_through(world: World, dice: Random, kind: str) -> None:
         if world.replicas is not None:
             ReplicaChaos(world.replicas, until)
         world.run_until(until)
+        heal(world)
+        liveness(world)
+    if kind == "bad" and world.replicas is not None and dice.random() < FAR_AHEAD:
+        blackout_far_ahead(world.replicas)
         heal(world)
         liveness(world)
     if kind == "last":
