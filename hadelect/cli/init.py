@@ -13,7 +13,7 @@ import click
 from hadelect.cli.check import ConfigReport, report_for
 from hadelect.cli.options import ConfigSource, Setting, format_option
 from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
-from hadelect.cli.pool_option import follow_file
+from hadelect.cli.pool_option import OPTION, follow_file
 from hadelect.config import service_address, values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
@@ -176,7 +176,10 @@ def _install(plan: Installation, report: Report, *, force: bool) -> None:
     lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
     if lost and not force:
         names = ", ".join(str(file.path) for file in lost)
-        raise SetupError(f"these files have another content: {names}; --force replaces them")
+        raise SetupError(
+            f"these files have another content: {names}; --force replaces them\n"
+            f"to keep that pool and add another one, put `{OPTION} NAME` before `init`"
+        )
     report.files = {str(file.path): change.value for file, change in changes.items()}
     report.changed = any(change is not Change.UNCHANGED for change in changes.values())
     report.steps = plan.steps

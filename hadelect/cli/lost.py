@@ -66,7 +66,7 @@ def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
     void = [loss for loss in losses if _is_void(job["id"], loss)]
     for loss in (void or own)[-1:]:
         if job["id"] not in (known["id"] for known in loss["jobs"]):
-            loss["jobs"].append(job)
+            loss["jobs"].append({**job, "member": member})
 
 
 def _is_void(job: object, loss: Loss) -> bool:
@@ -96,6 +96,6 @@ def lines_of(loss: Loss) -> Iterator[str]:
     known = counted(len(loss["jobs"]), "lost job")
     yield f"{loss['time']}  {loss['member']}  {void}; {known} known"
     for job in loss["jobs"]:
-        script = f"{job['script']} on {loss['member']}" if job["script"] else "unknown"
+        script = f"{job['script']} on {job['member']}" if job["script"] else "unknown"
         user, directory = (job[key] or "unknown" for key in ("user", "directory"))
         yield f"  job {job['id']}  user {user}  directory {directory}  script {script}"

@@ -29,6 +29,7 @@ from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Observer
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.instance import PoolScheduler, Process
+from hadelect.schedulers.table import program_of
 from hadelect.supervisor.linux import start_time
 
 GENERAL = re.compile(
@@ -221,7 +222,7 @@ class ForeignWatch:
         name = PoolScheduler(spec, ()).name if spec.argv else spec.name
         return (
             f"{name} runs on {config.me.name} with pid {pid}, and hadelect did not start it:"
-            " stop it, and disable its own service"
+            f" {program_of(spec).remedy_if_foreign}"
         )
 
 

@@ -97,6 +97,10 @@ class Program:
         """Return where its configuration puts the state, or None if that is unknown."""
         return None
 
+    def ports(self) -> list[int]:
+        """Return the ports that its arguments name. No other pool of the machine may have them."""
+        return []
+
     def discarding_option(self) -> str:
         """Return the option that makes it start without its state, or "" if it has none."""
         return ""
@@ -104,6 +108,11 @@ class Program:
     # --- Which processes are this pool's scheduler? See instance.py. ---
 
     is_known_by_state = False  # Several of its kind share a configuration, but never a state.
+
+    @property
+    def remedy_if_foreign(self) -> str:
+        """Return what ends such a program for good, if hadelect has not started it."""
+        return "stop it, and disable its own service"
 
     def own_users(self) -> list[str]:
         """Return the names or numbers of the users that it becomes by itself."""

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pwd
+import re
 import shutil
 import stat
 import subprocess
@@ -19,6 +20,8 @@ MB = 1024 * 1024
 LEAST_ROOM, LEAST_FILES = 32 * MB, 200  # With less, the next few jobs fill the disk.
 WARN_FACTOR = 8  # A warning comes when this many times the least room is left.
 UNITS = Path("/etc/systemd/system")
+SOCKETS = Path("/proc/net")
+LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
 LONGEST_COMPLAINT = 200
 LONGEST_FILE = 16 * MB  # Of a job's script or environment.
 
@@ -126,6 +129,15 @@ def own_unit(name: str) -> Iterator[Obstacle]:
             f"{unit} is enabled, so a reboot would start a second scheduler;"
             f" run `systemctl disable {name}; systemctl mask {name}`",
         )
+
+
+def listening_ports() -> set[int]:
+    """Return the TCP ports at which some program of this machine listens."""
+    ports = set[int]()
+    for table in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError):
+            ports.update(int(port, 16) for port in LISTENS.findall((SOCKETS / table).read_text()))
+    return ports
 
 
 def account_of(user: str) -> pwd.struct_passwd | None:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from hadelect.config import own_entry, parser, places, replication
 from hadelect.config.errors import ConfigError, Refused, Unresolved
+from hadelect.config.load import controllee_of
 from hadelect.config.model import Address
 from hadelect.config.schema import builtins
 from hadelect.config.service_address import Ip, service_address_of
@@ -20,6 +21,7 @@ from hadelect.config.values import Settings
 from hadelect.core import pool_name
 from hadelect.core.pool_name import HADELECT
 from hadelect.schedulers.recipe import SetupError
+from hadelect.schedulers.table import program_of
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, replication_port
 
 OFFSETS = 39  # The ports of a named pool lie at most this far above the usual ones.
@@ -101,6 +103,9 @@ def _claims_in(name: str, settings: Settings) -> Iterator[Claim]:
     ports = [("HAD_LIST", entry.port) for entry in members]
     ports += [("HAD_WITNESS_LIST", entry.port) for entry in witnesses]
     ports += [("REPLICATION_LIST", daemon.port) for member, daemon in pairs if member in members]
+    if members:
+        scheduler = controllee_of(settings, leads=True)
+        ports += [(f"{scheduler.name}_ARGS", port) for port in program_of(scheduler).ports()]
     if members or witnesses:
         ports += [(one, address[1]) for one in HTTP if (address := settings.http(one))]
     yield from (Claim(name, variable, port) for variable, port in ports if port)

@@ -110,7 +110,7 @@ def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> l
     start = _start(pool)
     if purpose is not Purpose.FOUNDER:
         return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), _drill()]
-    steps += [_adoption(me, pool)] if pool.replicates else []
+    steps += [_adoption(me, pool)] if pool.replicates and not scheduler.is_new else []
     steps += [Step("Only then, on every member:", start)]
     steps += [_start_witness()] if pool.witnesses else []
     return [*steps, _drill()]

@@ -35,10 +35,11 @@ def test_jobs_that_a_restore_has_brought_back_are_not_lost():
 
 
 def test_the_old_leader_may_name_a_job_later_and_twice():
-    job = {"job": 7, "user": "alice", "directory": "", "script": ""}
+    job = {"job": 7, "user": "alice", "directory": "", "script": "/7.sh"}
     entries = [
         entry("cm1", Kind.IDS_VOID, first=1, last=4, jobs=0),
         entry("cm2", Kind.IDS_VOID, first=5, last=10_007, jobs=0),
         *[entry("cm1", Kind.JOB_LOST, **job)] * 2,
     ]
     assert [len(loss["jobs"]) for loss in losses_in(entries)] == [0, 1]
+    assert list(lines_of(losses_in(entries)[1]))[-1].endswith("script /7.sh on cm1")

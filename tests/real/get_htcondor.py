@@ -81,15 +81,12 @@ def submit(name: str, script: str, *, is_held: bool) -> str:
     return f"echo {shlex.quote(chr(10).join(lines))} | condor_submit -terse"
 
 
-def _start_hadelect(
-    heads: Sequence[Machine], steps: list[str], witness: Machine, *, is_new=False
-) -> None:
+def _start_hadelect(heads: Sequence[Machine], steps: list[str], witness: Machine) -> None:
     """Type the last steps that `init` has printed on the first head node."""
-    replication, adoption, both, votes = [
+    *adoption, both, votes = [
         one for one in steps if one.startswith("systemctl enable") or " state adopt" in one
     ]
-    if not is_new:
-        heads[0].sh(f"{replication}; {adoption}")
+    heads[0].sh("; ".join(adoption))
     on_all(heads, f"{both}; sync")
     witness.sh(f"{votes}; sync")
 
@@ -162,7 +159,7 @@ class Schedd(Batch):
         for head in self.heads:
             head.sh(f"{among(steps[head], 'install -d')}; {among(steps[head], 'cp ')}")
         if witness:
-            _start_hadelect(self.heads, steps[first], login, is_new=True)
+            _start_hadelect(self.heads, steps[first], login)
         else:
             on_all(self.heads, f"{among(steps[first], 'systemctl enable')}; sync")
         assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)

@@ -57,7 +57,9 @@ def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machi
         printed[machine] = machine.sh(f"hadelect init --from /shared/{host}.json{force}")
     for text in printed.values():
         print(text)
-        assert "check config: OK" in text
+        # /shared is the host's own disk, which `init` rightly warns of for a lock.
+        has_only_lock = re.findall(r"^warning: (\S+)", text, re.MULTILINE) == ["HAD_LOCK_FILE"]
+        assert "check config: OK" in text or (has_only_lock and "--state-is shared" in command)
     return {
         machine: re.findall("^ {7}(.*)", text, re.MULTILINE) for machine, text in printed.items()
     }

@@ -23,23 +23,11 @@ REPLICATED = (
 LOCK = "hadelect init --scheduler torque --members head1,head2 --state-is shared"
 
 
-def init_with_lock(first: Machine, second: Machine, command: str) -> list[str]:
-    """Return the printed steps. /shared is the host's own disk, which `init` rightly warns of."""
-    printed = first.sh(command)
-    first.sh("mv /etc/hadelect/carry/head2.json /shared/")
-    for text in (printed, second.sh("hadelect init --from /shared/head2.json")):
-        print(text)
-        assert re.findall(r"^warning: (\S+)", text, re.MULTILINE) in ([], ["HAD_LOCK_FILE"])
-    return re.findall("^ {7}(.*)", printed, re.MULTILINE)
-
-
 def follow_the_steps(cluster: Cluster, command: str) -> None:
     """Type what `init` prints, on the machines that it names."""
     (first, second), login = cluster.heads, cluster.login
-    if manual.typed("torque.md", command) == LOCK:
-        printed = init_with_lock(first, second, command)
-    else:
-        printed = manual.init(first, {"head2": second, "login": login}, command)[first]
+    others = {"head2": second, **({"login": login} if "--witness" in command else {})}
+    printed = manual.init(first, others, manual.typed("torque.md", command))[first]
 
     def step(machines: list[Machine], *beginnings: str) -> None:
         on_all(machines, "\n".join(among(printed, one) for one in beginnings))

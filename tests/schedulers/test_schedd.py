@@ -1,6 +1,7 @@
 """The schedd gives no cluster id twice, and the clusters that were lost are named."""
 
 import ipaddress
+import socket
 import subprocess
 from pathlib import Path
 
@@ -141,6 +142,16 @@ def test_a_schedd_that_no_collector_knows_starts_no_job(serving):
 
     assert [texts_with("<10.0.0.3:9618>") for _ in range(3)] == [[], [], ["no collector knows"]]
     assert texts_with("<10.0.0.100:9615?addrs=10.0.0.100-9615>") == []
+
+
+def test_a_standby_needs_the_port(head):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        argv = (head.config.controllee.argv[0], "-p", str(other.getsockname()[1]))
+        head.config = replace(head.config, controllee=replace(head.config.controllee, argv=argv))
+        texts = [
+            str(head.service.obstacles(leads=leads, in_doubt=False)) for leads in (False, True)
+        ]
+    assert ["has the schedd's port" in text for text in texts] == [True, False]
 
 
 def test_the_queue_must_be_in_the_state_also_on_a_shared_disk(head):

@@ -166,6 +166,19 @@ def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
     machine.init(*options, home / "server_priv")
     given = dict(load(machine.conf).controllee.environment)
     assert given["_CONDOR_SPOOL"] == f"{home}/server_priv"
+    assert given["_CONDOR_JOB_QUEUE_LOG"] == f"{home}/server_priv/job_queue.log"
+
+
+def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machine, home: Path):
+    options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", "--state")
+    machine.init(*options, home / "server_priv", *ADDRESS)
+    second = (*options, home / "q", "--address", "10.77.0.101/24", "--dry-run")
+    assert "`--pool-name NAME`" in machine.init(*second, code=1).stderr
+    second += ("--pool-name", "q", "--set", f"HAD_STATE_DIR={home}/q.state")
+    assert "SCHEDD_ARGS: port 9615 is not free" in machine.init(*second, code=1).stderr
+    printed = "\n".join(commands(machine.report(*second, "--set", "SCHEDD_ARGS=-f -p 9616")))
+    assert all(word in printed for word in ('"ha-q@"', ":9616>", "/ha-q.ad"))
+    assert "state adopt" not in printed
 
 
 @pytest.mark.parametrize(

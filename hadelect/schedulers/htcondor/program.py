@@ -54,6 +54,14 @@ class CondorDaemon(Program):
     def state_place(self) -> StatePlace | None:
         return _of_negotiator(self.spec, self.environ) if self.started == NEGOTIATOR else None
 
+    @property
+    def remedy_if_foreign(self) -> str:
+        """HTCondor's own service must stay, because it runs the collector."""
+        daemon = self.started.removeprefix("condor_").upper()
+        if daemon == "MASTER":
+            return super().remedy_if_foreign
+        return f"take {daemon} out of DAEMON_LIST there, and run `condor_reconfig`; or stop it"
+
     def own_users(self) -> list[str]:
         return ["condor", self.environ.get("CONDOR_IDS", "").partition(".")[0]]
 
@@ -99,6 +107,15 @@ class Schedd(CondorDaemon):
     def foreground_option(name: str) -> str:
         """CondorDaemon answers for all daemons of HTCondor."""
         return ""
+
+    def ports(self) -> list[int]:
+        return port_in(self.argv)
+
+
+def port_in(argv: Sequence[str]) -> list[int]:
+    """Return the port that counts among the arguments of a daemon, or nothing."""
+    given = [value for option, value in pairwise(argv) if option in {"-p", "-port"}]
+    return [int(value) for value in given[-1:] if value.isdecimal()]
 
 
 def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> StatePlace | None:

@@ -5,9 +5,10 @@ import shlex
 from pathlib import Path
 
 from hadelect.config import parser, values
+from hadelect.core import pool_name
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
-from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, USUAL_CONFIGS
+from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, USUAL_CONFIGS, port_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.recipe import (
     Pool,
@@ -132,13 +133,16 @@ class ScheddRecipe(CondorRecipe):
 
     pool = "schedd"
     needs_address = True
-    NAME, PORT = "ha-schedd@", 9615
-    # With this file, HTCondor's commands ask no collector. A mere address would not do: they would
-    # not know the schedd's release, and refuse arguments with blanks.
-    AD = "/etc/condor/ha-schedd.ad"
+    is_new = True
+    PORT = 9615
 
     def __init__(self) -> None:
         super().__init__(SCHEDD)
+        own = f"ha-{pool_name.chosen() or self.pool}"
+        self._name = f"{own}@"
+        # With this file, HTCondor's commands ask no collector. A mere address would not do: they
+        # would not know the schedd's release, and refuse arguments with blanks.
+        self._ad = f"/etc/condor/{own}.ad"
         self.state = (Path("/var/lib/condor/ha-spool"),)
         self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}
 
@@ -146,7 +150,7 @@ class ScheddRecipe(CondorRecipe):
         own = (
             "_CONDOR_SPOOL=$(STATE_FILE)",
             f"_CONDOR_JOB_QUEUE_LOG=$(STATE_FILE)/{JOB_LOG}",
-            f"_CONDOR_SCHEDD_NAME={self.NAME}",
+            f"_CONDOR_SCHEDD_NAME={self._name}",
         )
         return f"""\
 # hadelect checks that users are served, and gives no cluster id twice.
@@ -166,15 +170,19 @@ SCHEDD_STOP_TIMEOUT = 120
         if pool.address is not None:
             ip = pool.address.interface.ip
             host = f"[{ip}]" if ip.version == 6 else ip
-            known = {"Name": self.NAME, "Machine": ip, "MyAddress": f"<{host}:{self.PORT}>"}
+            (port,) = port_in(pool.controllee.argv) or [self.PORT]
+            known = {"Name": self._name, "Machine": ip, "MyAddress": f"<{host}:{port}>"}
             lines = " ".join(f"'{name} = \"{value}\"'" for name, value in known.items())
             version = '"CondorVersion = \\"$(condor_version | head -n 1)\\""'
-            write = f"printf '%s\\n' {lines} {version} > {self.AD}"
+            write = f"printf '%s\\n' {lines} {version} > {self._ad}"
             steps.append(
                 Step("On every machine where users submit, describe the schedd:", (write,))
             )
-            text = "Each user needs a token, and this line in the shell's profile:"
-            steps.append(Step(text, (f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self.AD}",)))
+            text = (
+                "Each user needs a token from `condor_token_create -identity USER@UID_DOMAIN` in"
+                " ~/.condor/tokens.d/, and this line in the shell's profile:"
+            )
+            steps.append(Step(text, (f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self._ad}",)))
         return steps
 
     def stops(self, pool: Pool) -> list[Step]:

@@ -12,7 +12,6 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from itertools import pairwise
 from pathlib import Path
 from typing import ClassVar
 
@@ -21,10 +20,10 @@ from hadelect.config.model import Config
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.machines import host_of
-from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD
+from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
 from hadelect.schedulers.htcondor.service import CondorService
 from hadelect.schedulers.id_range import IdRange
-from hadelect.schedulers.machine import closed_directory, room_for
+from hadelect.schedulers.machine import closed_directory, listening_ports, room_for
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
 
@@ -90,7 +89,7 @@ class ScheddService(CondorService):
 
     def _endpoint(self) -> str:
         address = self._config().service_address
-        ports = [value for option, value in pairwise(self._argv) if option in {"-p", "-port"}]
+        ports = port_in(self._argv)
         if address is None or not ports:
             return ""
         ip = address.interface.ip
@@ -141,6 +140,11 @@ class ScheddService(CondorService):
         found = list(room_for(log.parent, log.stat().st_size if log.exists() else 0))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
             found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
+        for port in (
+            () if leads or self.pid else listening_ports().intersection(port_in(self._argv))
+        ):
+            text = f"another program has the schedd's port; see `ss -ltnp sport = {port}`"
+            found.append(Obstacle(Severity.UNABLE, text))
         state = self._config().state_files
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
