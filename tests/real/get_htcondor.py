@@ -19,7 +19,9 @@ CONFIG = "/etc/condor/config.d"
 HOST = f"cm1.{DOMAIN}"
 INIT = f"hadelect init --scheduler htcondor --members {HOST},cm2.{DOMAIN} --witness login"
 SCHEDD = "hadelect --pool-name schedd"
-CHOOSE_SCHEDD = "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad"
+CHOOSE_SCHEDD = (
+    "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
+)
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """

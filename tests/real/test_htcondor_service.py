@@ -57,6 +57,20 @@ def test_a_running_job_survives_a_handover_and_a_power_cut(judge, cluster):
     assert cluster.login.sh("cat /shared/long") == "started\n"
 
 
+def test_a_job_that_ends_during_a_failover_is_finished_soon(judge, cluster):
+    script = "touch /shared/last; until [ -e /shared/cut ]; do sleep 0.1; done; exit 43"
+    job = cluster.login.sh(cluster.alice(submit("last", script, is_held=False))).split()[-1]
+    cluster.login.wait_for("test -e /shared/last")
+    judge.serves(10)  # The standby knows that the job runs.
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    with judge.fault([], may_lose=True):
+        leader.power_off()
+        cluster.login.sh("touch /shared/cut")
+        history = f"condor_history -name ha-schedd@ -pool {standby}"
+        cluster.login.wait_for(cluster.alice(f"{history} {job} -af ExitCode | grep -x 43"), 90)
+        leader.boot()
+
+
 def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     outages = []

@@ -135,6 +135,8 @@ class ScheddRecipe(CondorRecipe):
     needs_address = True
     is_new = True
     PORT = 9615
+    # Otherwise a command that is under way at a power cut waits six minutes for its answer.
+    NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 
     def __init__(self) -> None:
         super().__init__(SCHEDD)
@@ -182,7 +184,8 @@ SCHEDD_STOP_TIMEOUT = 120
                 "Each user needs a token from `condor_token_create -identity USER@UID_DOMAIN` in"
                 " ~/.condor/tokens.d/, and this line in the shell's profile:"
             )
-            steps.append(Step(text, (f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self._ad}",)))
+            choice = f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self._ad} {self.NOTICES_A_MOVE}"
+            steps.append(Step(text, (choice,)))
         return steps
 
     def stops(self, pool: Pool) -> list[Step]:

@@ -64,6 +64,9 @@ class ScheddService(CondorService):
     def environment(self) -> dict[str, str]:
         """Running jobs find the next schedd, because it has the same address and port.
 
+        Its connections come from that address, too. So the next leader resets those of a dead one.
+        Otherwise a job that ends during a failover would wait five minutes for the dead machine.
+
         It asks the collectors in a fixed order, and shares no log with an ordinary schedd.
         """
         address = self._config().service_address
@@ -72,8 +75,12 @@ class ScheddService(CondorService):
             "HAD_USE_PRIMARY": "True",
             "SCHEDD_LOG": f"$(LOG)/SchedLog.{self._config().pool}",
             "SCHEDD_INTERVAL": "30",
-            **({"NETWORK_INTERFACE": str(address.interface.ip)} if address else {}),
         }
+        if address:
+            settings |= {
+                "NETWORK_INTERFACE": str(address.interface.ip),
+                "BIND_ALL_INTERFACES": "False",
+            }
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
