@@ -65,7 +65,9 @@ def test_the_leader_wants_a_negotiator_that_runs(head):
     with subprocess.Popen(["sleep", "600"]) as negotiator:
         try:
             head.service.pid = negotiator.pid
-            assert head.service.ask(leads=True).outcome is Outcome.DONE
+            late = f"[ -e {head.home}/asked ] && echo cm1; touch {head.home}/asked"
+            install(head.home, "condor_status", late)
+            assert head.service.ask(leads=True).outcome is Outcome.DONE, "its first report is late"
             negotiator.send_signal(signal.SIGSTOP)
             os.waitid(os.P_PID, negotiator.pid, os.WSTOPPED)
             head.config = replace(head.config, check=CheckSpec(timeout=0))

@@ -24,6 +24,7 @@ SETTINGS = (
     *("COLLECTOR_HOST", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
 POLL_SECONDS = 0.25
+REPORT_SECONDS = 15.0  # A new negotiator has reported twice by then.
 ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
 
 
@@ -45,6 +46,7 @@ class NegotiatorService(CondorService):
         super().__init__(config)
         self._usage = ""  # What the kernel had counted for the negotiator at the last question.
         self._answering = ""  # The host whose collector knew the negotiator at the last question.
+        self._reported_pid = 0  # The collector of this member has known this negotiator.
         self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
@@ -57,10 +59,22 @@ class NegotiatorService(CondorService):
         """A healthy negotiator answers no question during a long cycle. So the leader looks whether
         the kernel runs it, and everybody asks whether a collector knows it.
         """
-        config, tools = self._config(), self._tools
-        if leads and not self._runs(config.check.timeout):
+        config = self._config()
+        if not leads:
+            return self._ask_collectors([member.host for member in config.members])
+        if not self._runs(config.check.timeout):
             return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
-        hosts = [config.me.host] if leads else [member.host for member in config.members]
+        # The first probe comes before its first report, and the next probe only after 40 s.
+        pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
+        while (answer := self._ask_collectors([config.me.host])).outcome is not Outcome.DONE:
+            if pid == self._reported_pid or pid != self.pid or time.monotonic() > deadline:
+                return answer
+            time.sleep(4 * POLL_SECONDS)
+        self._reported_pid = pid
+        return answer
+
+    def _ask_collectors(self, hosts: list[str]) -> Answer:
+        config, tools = self._config(), self._tools
         collectors, because = tools.collectors_of(hosts), ""
         for host in sorted(hosts, key=lambda one: (one != self._answering, one != config.me.host)):
             ran = _negotiators(tools, collectors[host])
