@@ -207,7 +207,8 @@ def standby_would_be_a_backup(judge, leader, standby):
 def wrong_owner_of_the_state(judge, leader, standby):
     """`sbatch` fails, and slurmctld ends when it starts its next job. The queue must survive."""
     (pid,) = leader.pids_of("slurmctld")
-    leader.sh(f"chown root: {STATE}/hash.*")
+    waits = "sbatch --begin=now+5 -o /dev/null --wrap true"  # The judge's jobs may all have begun.
+    leader.sh(f"{waits}; chown root: {STATE}/hash.*")
     until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
     judge.is_served_again()
 
