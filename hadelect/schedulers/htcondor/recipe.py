@@ -124,7 +124,8 @@ NEGOTIATOR_ARGS = -f
 
     def stops(self, pool: Pool) -> list[Step]:
         text = "On every member, last where the negotiator runs (never condor_restart):"
-        stop = "condor_reconfig; while pgrep condor_negotiat >/dev/null; do sleep 1; done"
+        old = "'condor_(negotiat|had|replicat)'"  # The last two have the ports that we need.
+        stop = f"condor_reconfig; while pgrep {old} >/dev/null; do sleep 1; done"
         return [Step(text, (stop,))]
 
 
