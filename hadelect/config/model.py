@@ -176,6 +176,11 @@ class Config:
         return self.members + self.witnesses
 
     @property
+    def state_paths(self) -> tuple[Path, ...]:
+        """Return the scheduler's state, replicated or not. Only a replicated one has a default."""
+        return self.replication.roots if self.replication else self.state_files
+
+    @property
     def saved_copies(self) -> Path:
         """The replication daemon makes one directory for each saved copy here."""
         return self.state_dir / "replication" / "aside"

@@ -200,7 +200,7 @@ class ForeignWatch:
         self._looks = True
         config, supervisor = self._config(), os.getppid()
         spec = _scheduler_of(config)
-        state = config.replication.roots if config.replication else config.state_files
+        state = config.state_paths
         look = in_a_daemon_thread("foreign", lambda: find_foreign(spec, state, supervisor))
         look.add_done_callback(self._on_looked)
 

@@ -63,7 +63,7 @@ class Recipe:
     pool = "hadelect"  # HAD_POOL.
     example = ""  # Its directory in deploy/.
     needs_address = False
-    is_new = False  # Its scheduler has never run, so there is no state to adopt.
+    is_new = False  # Its scheduler has usually never run, so there may be no state to adopt.
     state_option = "--state"  # This is where the administrator names another place for the state.
 
     def __init__(self, program: str, arguments: str = "") -> None:

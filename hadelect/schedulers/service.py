@@ -90,6 +90,8 @@ class Service(ABC):
         """`config` returns the configuration in force, which a reload may change."""
         self._config = config
         self.pid = 0  # The daemon sets this to the scheduler's process on this member, or to 0.
+        # This is False in `check config`, which changes nothing, and does not know who leads.
+        self.is_in_daemon = False
 
     def environment(self) -> dict[str, str]:
         """Return the variables that the scheduler gets unless the administrator has set them."""

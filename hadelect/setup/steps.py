@@ -110,7 +110,8 @@ def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> l
     start = _start(pool)
     if purpose is not Purpose.FOUNDER:
         return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), _drill()]
-    steps += [_adoption(me, pool)] if pool.replicates and not scheduler.is_new else []
+    if pool.replicates:
+        steps.append(_adoption_if_any() if scheduler.is_new else _adoption(me, pool))
     steps += [Step("Only then, on every member:", start)]
     steps += [_start_witness()] if pool.witnesses else []
     return [*steps, _drill()]
@@ -128,6 +129,13 @@ def _adoption(me: Address, pool: Pool) -> Step:
         where = f"On {me.host}, where the scheduler runs now,"
     adopt = (f"{START} {REPLICATION_UNIT}", f"{HADELECT} state adopt --reason migration")
     return Step(f"{where} make its files the pool's state once it has stopped:", adopt)
+
+
+def _adoption_if_any() -> Step:
+    return Step(
+        "Only if a member has a queue already, make it the pool's state. There, run"
+        f" `{START} {REPLICATION_UNIT}; {HADELECT} state adopt --reason migration`."
+    )
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:

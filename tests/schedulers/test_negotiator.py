@@ -34,6 +34,7 @@ class Head:
         config = config_in(home, MEMBERS[0], MEMBERS)
         self.config = replace(config, controllee=spec, scheduler=scheduler)
         self.service = service_of(lambda: self.config)
+        self.service.is_in_daemon = True
 
     def configure(self, *lines):
         usual = (
@@ -140,6 +141,25 @@ def test_a_new_collector_misses_the_slots_that_the_old_one_knew(
     os.utime(started, (time.time() - age,) * 2)
     assert [f"condor_reconfig < {kept}" in text for text in texts_with("")] == [True] * is_missed
     assert texts_with("<10.0.0.3:9618>") == texts_with("") == []
+
+
+def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch):
+    def severities_with(count):
+        slots = "\n".join(f"<10.0.1.{number}:9618>" for number in range(count))
+        install(head.home, "condor_status", f"echo '{slots}'")
+        return [one.severity for one in head.service.obstacles(leads=True, in_doubt=False)]
+
+    monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
+    started, kept = head.home / ".collector_address", head.config.state_dir / "startds"
+    kept.parent.mkdir(exist_ok=True)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    started.touch()
+    assert severities_with(10) == []
+    os.utime(kept, (2, 2))
+    assert severities_with(1) == [Severity.WARNING]
+    assert len(kept.read_text().split()) == 10
+    assert severities_with(8) == []
+    assert len(kept.read_text().split()) == 8
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")

@@ -151,11 +151,19 @@ def test_a_standby_needs_the_port(head):
         texts = [
             str(head.service.obstacles(leads=leads, in_doubt=False)) for leads in (False, True)
         ]
-    assert ["has the schedd's port" in text for text in texts] == [True, False]
+        head.service.is_in_daemon = False  # The port may then be that of our own schedd.
+        texts.append(str(head.service.obstacles(leads=False, in_doubt=False)))
+    assert ["has the schedd's port" in text for text in texts] == [True, False, False]
 
 
-def test_the_queue_must_be_in_the_state_also_on_a_shared_disk(head):
-    head.config = replace(head.config, state_files=(head.home / "shared",))
+@pytest.mark.parametrize("is_replicated", [False, True])
+def test_the_queue_must_be_in_the_state(head, is_replicated):
+    """A replicated state has a default, so STATE_FILE need not be set."""
+    state = (head.home / "other",)
+    if is_replicated:
+        head.config = replicating(head.config, roots=state)
+    else:
+        head.config = replace(head.config, state_files=state)
     texts = [one.text for one in head.service.obstacles(leads=False, in_doubt=False)]
     assert any("would have another queue" in text for text in texts)
 

@@ -176,9 +176,11 @@ def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machi
     assert "`--pool-name NAME`" in machine.init(*second, code=1).stderr
     second += ("--pool-name", "q", "--set", f"HAD_STATE_DIR={home}/q.state")
     assert "SCHEDD_ARGS: port 9615 is not free" in machine.init(*second, code=1).stderr
-    printed = "\n".join(commands(machine.report(*second, "--set", "SCHEDD_ARGS=-f -p 9616")))
+    port = "SCHEDD_ARGS=-f -p 9616"
+    printed = "\n".join(commands(machine.report(*second, "--set", port)))
     assert all(word in printed for word in ('"ha-q@"', ":9616>", "/ha-q.ad"))
     assert "state adopt" not in printed
+    assert "Only if a member has a queue" in machine.init(*second, "--set", port).stdout
 
 
 @pytest.mark.parametrize(

@@ -77,6 +77,7 @@ class ServiceWatch(Observer):
 
     def __init__(self, service: Service, deps: WatchDeps) -> None:
         self._service = service
+        service.is_in_daemon = True
         self._deps = deps
         self._driver, self._timing = deps.driver, deps.timing
         self.ledger = Ledger(deps.config().state_dir, deps.warn)

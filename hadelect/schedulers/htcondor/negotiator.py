@@ -123,7 +123,7 @@ class NegotiatorService(CondorService):
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
             return [*found, Obstacle(Severity.UNABLE, _silent(host, ran))]
         found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
-        if address_file := settings["COLLECTOR_ADDRESS_FILE"]:
+        if self.is_in_daemon and (address_file := settings["COLLECTOR_ADDRESS_FILE"]):
             found += self._startds.obstacles(tools, own, Path(address_file), config.state_dir)
         return found
 

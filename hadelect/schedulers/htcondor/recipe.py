@@ -113,8 +113,9 @@ NEGOTIATOR_ARGS = -f
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
         )
         restart = (
-            "On every machine with a schedd, now or later; running jobs go on. Until then, that"
-            " schedd may ignore a central manager for minutes after its reboot:"
+            "On every machine with a schedd, now or later. Running jobs go on, but DAGMan, jobs of"
+            " the local universe and jobs without a lease are restarted. Until then, that schedd"
+            " may ignore a central manager for minutes after its reboot:"
         )
         return [
             *steps,

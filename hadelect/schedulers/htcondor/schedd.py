@@ -147,12 +147,11 @@ class ScheddService(CondorService):
         found = list(room_for(log.parent, log.stat().st_size if log.exists() else 0))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
             found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
-        for port in (
-            () if leads or self.pid else listening_ports().intersection(port_in(self._argv))
-        ):
+        may_be_ours = leads or self.pid or not self.is_in_daemon
+        for port in () if may_be_ours else listening_ports().intersection(port_in(self._argv)):
             text = f"another program has the schedd's port; see `ss -ltnp sport = {port}`"
             found.append(Obstacle(Severity.UNABLE, text))
-        state = self._config().state_files
+        state = self._config().state_paths
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
             found.append(Obstacle(grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG"))

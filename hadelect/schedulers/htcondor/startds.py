@@ -19,6 +19,7 @@ from hadelect.schedulers.service import Obstacle, Severity
 
 FILE = "startds"  # In HAD_STATE_DIR, with one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
+ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
 AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
 ADDRESS = re.compile(r"^<[^\s'\"\\]+>$", re.MULTILINE)  # xargs passes such a line on unchanged.
 
@@ -30,7 +31,7 @@ class Startds:
     def obstacles(
         self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
     ) -> Iterator[Obstacle]:
-        """A collector writes its address file when it starts."""
+        """A collector writes its address file when it starts, and when it is reconfigured."""
         if time.monotonic() - self._well_at < AGAIN_SECONDS:
             return
         ran, file = (
@@ -43,16 +44,23 @@ class Startds:
         with contextlib.suppress(OSError):
             started_at, kept = its_address_file.stat().st_mtime, _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
-            if not known and is_older and time.time() - started_at < FILLING_SECONDS:
-                yield Obstacle(
-                    Severity.NOT_READY,
-                    "its collector has known no slots since its start, so no job starts; to fill"
-                    f" it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice",
-                )
+            is_filling = is_older and time.time() - started_at < FILLING_SECONDS
+            if is_filling and known.count("\n") < ENOUGH * kept.count("\n"):
+                yield _missing(file, knows_some=bool(known))
                 return
             if is_older or known != kept:
                 _replace(file, known)
         self._well_at = time.monotonic()
+
+
+def _missing(file: Path, *, knows_some: bool) -> Obstacle:
+    """If some have reported, the others may be off. So that is only a warning."""
+    remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
+    if knows_some:
+        text = "its collector knows fewer execute nodes than before its start"
+        return Obstacle(Severity.WARNING, f"{text}; {remedy}")
+    text = "its collector has known no slots since its start, so no job starts"
+    return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
 
 
 def _text_of(file: Path) -> str:
