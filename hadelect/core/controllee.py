@@ -16,6 +16,7 @@ from hadelect.core import candidate, commands, cooldown, replica_gate
 from hadelect.core.candidate import give_up
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
 from hadelect.core.events import (
+    ActivationChanged,
     CommandFinished,
     ControlleeChanged,
     ForeignControllee,
@@ -107,6 +108,24 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
     event = logged(Kind.FOREIGN_RUNS, found=seen.because)
     state.emit(event, warning=True)
     if state.role is Role.ELECTION:
+        to_passive(rules, state, Cause.UNFIT, event)
+
+
+def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
+    """A leader keeps its place, because `deactivate` stops it in order afterwards."""
+    fitness = replace(
+        state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
+    )
+    if fitness == state.fitness:
+        return
+    state.fitness, state.report_due = fitness, state.now
+    event = (
+        logged(Kind.INACTIVE, because=changed.because)
+        if changed.because
+        else logged(Kind.ACTIVATED)
+    )
+    state.emit(event)
+    if changed.because and state.role is Role.ELECTION:
         to_passive(rules, state, Cause.UNFIT, event)
 
 

@@ -86,6 +86,14 @@ class ForeignControllee:
 
 
 @frozen_struct
+class ActivationChanged:
+    """Why `activate` or `deactivate` keeps this member from leading. Empty text: neither does."""
+
+    because: str
+    is_deactivated: bool = False  # Then it gives no vote either.
+
+
+@frozen_struct
 class ReadinessChanged:
     """Why the scheduler would be of no use on this machine yet; empty text: it would be."""
 
@@ -299,6 +307,7 @@ Event = (
     | SupervisorReady
     | OrphanStillRunning
     | ForeignControllee
+    | ActivationChanged
     | ReadinessChanged
     | ServiceChanged
     | ServiceLogged

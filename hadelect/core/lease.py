@@ -118,6 +118,8 @@ def grant_refusal(
     now = state.now
     if sender not in rules.identity.members:
         return VoteDenial.NOT_A_MEMBER
+    if state.fitness.is_deactivated:
+        return VoteDenial.DEACTIVATED
     if state.role is Role.LEADER:
         return VoteDenial.LEADER_ALIVE
     if leader_lives(state, now) and not is_hearsay(state, proof):

@@ -114,6 +114,8 @@ class Kind(Enum):
     LEFTOVER_RUNS = "stop_failed: {because}"
     FOREIGN_RUNS = "{found}"
     FOREIGN_ENDED = "the scheduler that hadelect did not start has ended"
+    INACTIVE = "may not lead: {because}"
+    ACTIVATED = "is activated, and may lead"
     PROBE_FAILED = "the probe of {scheduler} failed: {because}"
     PROBE_UNKNOWN = "the probe of {scheduler} tells nothing: {because}"
     PROBE_PASSED = "{scheduler} is well again"

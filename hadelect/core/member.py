@@ -25,6 +25,7 @@ from hadelect.core import (
 )
 from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
 from hadelect.core.events import (
+    ActivationChanged,
     ChangePool,
     Command,
     CommandFinished,
@@ -283,6 +284,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             controllee.on_leftover(rules, state, event)
         case ForeignControllee():
             controllee.on_foreign(rules, state, event)
+        case ActivationChanged():
+            controllee.on_activation(rules, state, event)
         case ReadinessChanged():
             controllee.on_readiness(state, event)
         case ServiceChanged():

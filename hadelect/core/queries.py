@@ -447,7 +447,8 @@ def barred_because(rules: Rules, state: State) -> str:
     if rules.never_leads:
         return stranger(rules.me)
     fitness = state.fitness
-    return fitness.leftover or fitness.store or fitness.foreign or fitness.program
+    broken = fitness.leftover or fitness.store or fitness.foreign or fitness.program
+    return broken or fitness.inactive
 
 
 def cooling_because(rules: Rules, state: State) -> str:
@@ -771,6 +772,8 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
     faults += state.service.faults if state.service else ()
     if state.fitness.foreign and rules.never_leads:
         faults.append(f"on {rules.me}: {state.fitness.foreign}")
+    if state.fitness.inactive and rules.never_leads:
+        faults.append(f"{rules.me} gives no vote: {state.fitness.inactive}")
     if state.leading and state.fitness.is_unable and not why_stopped(state):
         faults.append(
             f"{rules.me} leads, but its scheduler is of no use there: {state.fitness.unready}"

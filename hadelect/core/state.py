@@ -263,6 +263,9 @@ class Fitness:
     controllee: str = ""  # Restart limit, failed exec, veto of HAD_PRE_START.
     state: str = ""  # It led, but could not get the newest state from another member.
     until: Millis | None = None  # End of the cooldown; None = until the reason is gone.
+    inactive: str = ""  # It waits for the cut-over, or it is deactivated.
+    # Then it gives no vote, so a member that has missed `deactivate` finds no majority.
+    is_deactivated: bool = False
 
 
 @frozen_struct

@@ -26,6 +26,7 @@ from hadelect.core.effects import (
     Start,
 )
 from hadelect.core.events import (
+    ActivationChanged,
     ChangePool,
     Command,
     CommandFinished,
@@ -285,6 +286,8 @@ def happening(event: Event) -> str:
             return f"a process is left from the last run: {because}"
         case ForeignControllee(because):
             return f"a scheduler that hadelect did not start: {because or 'none any more'}"
+        case ActivationChanged(because):
+            return f"whether it is active: {because or 'yes'}"
         case ReadinessChanged(because):
             return f"whether its scheduler would be of use here: {because or 'yes'}"
         case ControlleeChanged(term, state):
@@ -633,4 +636,5 @@ REFUSALS: dict[VoteDenial, str] = {
     VoteDenial.NOT_A_MEMBER: "it does not have this member in its HAD_LIST",
     VoteDenial.INCOMPATIBLE: "a member that it cannot talk to might lead",
     VoteDenial.OLD_CONFIG: "it knows a newer list of members",
+    VoteDenial.DEACTIVATED: "it is deactivated",
 }

@@ -135,6 +135,7 @@ class VoteDenial(Enum):
     NOT_A_MEMBER = "NOT_A_MEMBER"
     INCOMPATIBLE = "INCOMPATIBLE"
     OLD_CONFIG = "OLD_CONFIG"
+    DEACTIVATED = "DEACTIVATED"
 
 
 @frozen_struct

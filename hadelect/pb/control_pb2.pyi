@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes")
+    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes", "activation")
     POOL_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +28,7 @@ class StatusReply(_message.Message):
     FAILURES_LEFT_FIELD_NUMBER: _ClassVar[int]
     TAGGED_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
+    ACTIVATION_FIELD_NUMBER: _ClassVar[int]
     pool: str
     leader: str
     term: int
@@ -43,7 +44,40 @@ class StatusReply(_message.Message):
     failures_left: int
     tagged: _containers.RepeatedCompositeFieldContainer[TaggedWarning]
     notes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ...) -> None: ...
+    activation: Activation
+    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ...) -> None: ...
+
+class Activation(_message.Message):
+    __slots__ = ("stage", "home", "state_changed", "has_foreign_scheduler")
+    class Stage(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        STAGE_ACTIVE: _ClassVar[Activation.Stage]
+        STAGE_WAITING: _ClassVar[Activation.Stage]
+        STAGE_CUTTING_OVER: _ClassVar[Activation.Stage]
+        STAGE_DEACTIVATED: _ClassVar[Activation.Stage]
+    STAGE_ACTIVE: Activation.Stage
+    STAGE_WAITING: Activation.Stage
+    STAGE_CUTTING_OVER: Activation.Stage
+    STAGE_DEACTIVATED: Activation.Stage
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    HOME_FIELD_NUMBER: _ClassVar[int]
+    STATE_CHANGED_FIELD_NUMBER: _ClassVar[int]
+    HAS_FOREIGN_SCHEDULER_FIELD_NUMBER: _ClassVar[int]
+    stage: Activation.Stage
+    home: str
+    state_changed: int
+    has_foreign_scheduler: bool
+    def __init__(self, stage: _Optional[_Union[Activation.Stage, str]] = ..., home: _Optional[str] = ..., state_changed: _Optional[int] = ..., has_foreign_scheduler: _Optional[bool] = ...) -> None: ...
+
+class SetActivationRequest(_message.Message):
+    __slots__ = ("member", "activation", "operator")
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    ACTIVATION_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    member: str
+    activation: Activation
+    operator: str
+    def __init__(self, member: _Optional[str] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class TaggedWarning(_message.Message):
     __slots__ = ("kind", "text", "member", "because")

@@ -99,6 +99,11 @@ class ControlStub:
                 request_serializer=hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
                 _registered_method=True)
+        self.SetActivation = channel.unary_unary(
+                '/hadelect.v1.Control/SetActivation',
+                request_serializer=hadelect_dot_pb_dot_control__pb2.SetActivationRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
+                _registered_method=True)
 
 
 class ControlServicer:
@@ -195,6 +200,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetActivation(self, request, context):
+        """One member stores a stage of `hadelect activate` or `hadelect deactivate`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -261,6 +273,11 @@ def add_ControlServicer_to_server(servicer, server):
             'RestoreState': grpc.unary_unary_rpc_method_handler(
                     servicer.RestoreState,
                     request_deserializer=hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_control__pb2.CommandReply.SerializeToString,
+            ),
+            'SetActivation': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetActivation,
+                    request_deserializer=hadelect_dot_pb_dot_control__pb2.SetActivationRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_control__pb2.CommandReply.SerializeToString,
             ),
     }
@@ -614,6 +631,33 @@ class Control:
             target,
             '/hadelect.v1.Control/RestoreState',
             hadelect_dot_pb_dot_control__pb2.RestoreStateRequest.SerializeToString,
+            hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetActivation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.Control/SetActivation',
+            hadelect_dot_pb_dot_control__pb2.SetActivationRequest.SerializeToString,
             hadelect_dot_pb_dot_control__pb2.CommandReply.FromString,
             options,
             channel_credentials,

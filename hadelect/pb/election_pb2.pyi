@@ -46,6 +46,7 @@ class Refusal(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REFUSAL_NOT_A_MEMBER: _ClassVar[Refusal]
     REFUSAL_INCOMPATIBLE: _ClassVar[Refusal]
     REFUSAL_OLD_CONFIG: _ClassVar[Refusal]
+    REFUSAL_DEACTIVATED: _ClassVar[Refusal]
 ROLE_UNSPECIFIED: Role
 ROLE_PRE: Role
 ROLE_PASSIVE: Role
@@ -72,6 +73,7 @@ REFUSAL_NO_STORE: Refusal
 REFUSAL_NOT_A_MEMBER: Refusal
 REFUSAL_INCOMPATIBLE: Refusal
 REFUSAL_OLD_CONFIG: Refusal
+REFUSAL_DEACTIVATED: Refusal
 
 class Envelope(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease", "ask_state", "state_reply")
@@ -132,7 +134,7 @@ class Envelope(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ..., ask_state: _Optional[_Union[StateRound, _Mapping]] = ..., state_reply: _Optional[_Union[StateRound, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state", "examine")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state", "examine", "set_activation")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +148,7 @@ class OperateRequest(_message.Message):
     DRILL_FIELD_NUMBER: _ClassVar[int]
     RESTORE_STATE_FIELD_NUMBER: _ClassVar[int]
     EXAMINE_FIELD_NUMBER: _ClassVar[int]
+    SET_ACTIVATION_FIELD_NUMBER: _ClassVar[int]
     pool: str
     sender: str
     protocol: int
@@ -159,7 +162,8 @@ class OperateRequest(_message.Message):
     drill: _control_pb2.DrillRequest
     restore_state: _control_pb2.RestoreStateRequest
     examine: ExamineRequest
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ..., restore_state: _Optional[_Union[_control_pb2.RestoreStateRequest, _Mapping]] = ..., examine: _Optional[_Union[ExamineRequest, _Mapping]] = ...) -> None: ...
+    set_activation: _control_pb2.SetActivationRequest
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., handover: _Optional[_Union[_control_pb2.HandoverRequest, _Mapping]] = ..., drain: _Optional[_Union[_control_pb2.DrainRequest, _Mapping]] = ..., retry: _Optional[_Union[_control_pb2.RetryRequest, _Mapping]] = ..., change_members: _Optional[_Union[_control_pb2.ChangeMembersRequest, _Mapping]] = ..., restart: _Optional[_Union[_control_pb2.RestartRequest, _Mapping]] = ..., hold: _Optional[_Union[_control_pb2.HoldRequest, _Mapping]] = ..., drill: _Optional[_Union[_control_pb2.DrillRequest, _Mapping]] = ..., restore_state: _Optional[_Union[_control_pb2.RestoreStateRequest, _Mapping]] = ..., examine: _Optional[_Union[ExamineRequest, _Mapping]] = ..., set_activation: _Optional[_Union[_control_pb2.SetActivationRequest, _Mapping]] = ...) -> None: ...
 
 class Leadership(_message.Message):
     __slots__ = ("term", "leader")

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from hadelect.core.effects import EndLeadership, Record, Start
 from hadelect.core.events import (
+    ActivationChanged,
     CommandFinished,
     ControlleeChanged,
     DeathNotice,
@@ -165,6 +166,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(Retry, st.just(1), WORDS),
     st.builds(Restart, st.just(1), WORDS),
     st.builds(ForeignControllee, WORDS),
+    st.builds(ActivationChanged, WORDS, st.booleans()),
     st.builds(ReplicaChanged, REPLICAS, st.booleans()),
     st.builds(ReplicationLogged, WORDS),
     st.builds(CommandFinished, st.integers(1, 9), st.sampled_from(list(Outcome)), WORDS),

@@ -18,6 +18,7 @@ from hadelect.core.effects import (
     carry_out,
 )
 from hadelect.core.events import (
+    ActivationChanged,
     ChangePool,
     CommandFinished,
     ControlleeChanged,
@@ -115,6 +116,7 @@ EVENTS: list[tuple[Event, str]] = [
     (Shutdown("SIGTERM"), "command: shutdown: SIGTERM"),
     (Reloaded(rules_of(), "a new lease"), "its configuration was read again: a new lease"),
     (ForeignControllee("pid 9"), "a scheduler that hadelect did not start: pid 9"),
+    (ActivationChanged("it waits"), "whether it is active: it waits"),
     (ForeignControllee(""), "a scheduler that hadelect did not start: none any more"),
     (Restart(1, "why"), "command: restart: why"),
     (

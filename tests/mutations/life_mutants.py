@@ -93,6 +93,22 @@ FENCES = (
 
 RELOADS = (
     Mutant(
+        "leads before the cut-over",
+        "core/queries.py",
+        "    return broken or fitness.inactive\n",
+        "    return broken\n",
+        "a scheduler starts beside the one that its own service runs",
+        story("story_activation"),
+    ),
+    Mutant(
+        "votes although it is deactivated",
+        "core/lease.py",
+        "    if state.fitness.is_deactivated:\n",
+        "    if False:\n",
+        "a member that has missed `deactivate` starts a second scheduler",
+        story("story_activation"),
+    ),
+    Mutant(
         "leads beside a scheduler that it did not start",
         "core/queries.py",
         " or fitness.foreign or fitness.program\n",

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.core.events import (
+    ActivationChanged,
     ChangePool,
     Drain,
     ForcePool,
@@ -255,6 +256,13 @@ class Script:
         because = "" if "gone" in words else "a scheduler runs there that hadelect did not start"
         daemon.feed(ForeignControllee(because))
 
+    def activation(self, words: list[str]) -> None:
+        """`activation MEMBER waiting|deactivated|active`: its daemon has this stage from now on."""
+        daemon = self.machine(words[0]).daemon
+        assert daemon is not None
+        because = "" if words[1] == "active" else f"it is {words[1]}"
+        daemon.feed(ActivationChanged(because, is_deactivated=words[1] == "deactivated"))
+
     def drift(self, words: list[str]) -> None:
         """`drift MEMBER PPM`: the rate of its clock, such as chrony changes it to correct it."""
         self.machine(words[0]).drift(int(words[1]))
@@ -433,6 +441,7 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.disk_full,
         Script.no_tree,
         Script.foreign,
+        Script.activation,
         Script.replica,
         Script.state,
         Script.disk_works,

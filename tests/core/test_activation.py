@@ -1,0 +1,47 @@
+"""A member that waits for the cut-over does not lead. One that is deactivated does not vote."""
+
+from hadelect.core.events import ActivationChanged
+from hadelect.core.messages import Report
+from hadelect.core.queries import standing_of
+from hadelect.core.vocabulary import Role, VoteDenial
+from tests.core.member import A, B, C, Member, leader_of, reasons, rules_of, standing
+from tests.core.test_voter import claim, refusals
+
+WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off", True)
+
+
+def test_a_candidate_withdraws_and_stands_again_when_it_is_activated():
+    member = Member(rules_of())
+    member.hear(B, Report(standing()))
+    while member.role() is not Role.ELECTION:
+        member.wait(100)
+    assert "it waits" in reasons(member.feed(WAITS))
+    assert not reasons(member.feed(WAITS))
+    for _ in range(100):
+        member.wait(100)
+        assert member.role() is Role.PASSIVE
+    assert "is activated" in reasons(member.feed(ActivationChanged("")))
+    assert any(member.wait(100) and member.role() is Role.ELECTION for _ in range(100))
+
+
+def test_a_leader_keeps_its_place_until_it_is_stopped():
+    leader = leader_of(rules_of(), B)
+    leader.feed(DEACTIVATED)
+    assert (leader.role(), leader.state.leaving) == (Role.LEADER, None)
+
+
+def test_only_a_deactivated_voter_refuses():
+    answers = []
+    for event in (WAITS, DEACTIVATED):
+        voter = Member(rules_of(B))
+        voter.feed(event)
+        answers.append(refusals(voter.hear(A, claim(A, 64))))
+    assert answers == [[], [VoteDenial.DEACTIVATED]]
+
+
+def test_a_deactivated_witness_degrades_the_pool():
+    rules = rules_of(C, members=(A, B), witnesses=(C,))
+    witness = Member(rules)
+    witness.feed(DEACTIVATED)
+    says = standing_of(rules, witness.state, witness.state.now)
+    assert says.faults == (f"{C} gives no vote: it is off",)
