@@ -19,6 +19,8 @@ from hadelect.cli.pool_option import pool_option
 # Name -> (module, attribute, what `hadelect --help` says).
 COMMANDS = {
     "init": ("hadelect.cli.init", "init", "Set up a member: configuration, TLS, units."),
+    "activate": ("hadelect.cli.activate", "activate", "Put the scheduler under hadelect."),
+    "deactivate": ("hadelect.cli.activate", "deactivate", "Give it back to its own service."),
     "had": ("hadelect.cli.had", "had", "Run this central manager's HAD in the foreground."),
     "replication": ("hadelect.cli.had", "replication", "Run its replication daemon."),
     "status": ("hadelect.cli.status", "status", "Show the pool: who leads, who could."),

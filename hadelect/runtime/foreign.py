@@ -199,7 +199,7 @@ class ForeignWatch:
             return
         self._looks = True
         config, supervisor = self._config(), os.getppid()
-        spec = _scheduler_of(config)
+        spec = scheduler_of(config)
         state = config.state_paths
         look = in_a_daemon_thread("foreign", lambda: find_foreign(spec, state, supervisor))
         look.add_done_callback(self._on_looked)
@@ -218,7 +218,7 @@ class ForeignWatch:
 
     def _in_words(self, pid: int) -> str:
         config = self._config()
-        spec = _scheduler_of(config)  # A reload may have removed the program since the look.
+        spec = scheduler_of(config)  # A reload may have removed the program since the look.
         name = PoolScheduler(spec, ()).name if spec.argv else spec.name
         return (
             f"{name} runs on {config.me.name} with pid {pid}, and hadelect did not start it:"
@@ -226,7 +226,7 @@ class ForeignWatch:
         )
 
 
-def _scheduler_of(config: Config) -> ControlleeSpec:
+def scheduler_of(config: Config) -> ControlleeSpec:
     spec = config.controllee
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec
 

@@ -36,6 +36,7 @@ from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply, 
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver
+from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
 from hadelect.runtime.admin.drill import Drill, DrillDeps
 from hadelect.runtime.admin.health import judge_pool
@@ -153,10 +154,16 @@ class Member:
         self._hello = Hello(rules.identity, __version__, life, replication=at, machine=own.machine)
         addresses = prepared.membership.addresses
         self.book = AddressBook(addresses, Resolver(around.look), self._addresses_changed)
-        timeout = prepared.config.connection_timeout
         self.peers = Peers(
             LocalMember(
-                rules, wire, self._our_hello, timeout, prepared.tls, self.metrics, self.book, self
+                rules,
+                wire,
+                self._our_hello,
+                config.connection_timeout,
+                prepared.tls,
+                self.metrics,
+                self.book,
+                self,
             )
         )
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
@@ -167,6 +174,7 @@ class Member:
         self._restorer = Restorer(
             self.driver, config, self._readiness.teller(unable=True), self._command_timeout
         )
+        self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         deps = CommandDeps(
             self.driver,
             wire,
@@ -177,6 +185,7 @@ class Member:
             self._reloads.reload,
             self._drill.step,
             self._restorer,
+            self._activator,
             self._service,
         )
         self._commands = commands = Commands(deps)
@@ -272,6 +281,7 @@ class Member:
         world = World(self, self.datagrams, store, supervisor, watching, beside, errands)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
+        self._activator.tell_core()
         self._tell_of_file()
         if differs := self._file_differs():
             self.note(differs, warning=True)
@@ -441,6 +451,7 @@ class Member:
         facts = replace(self._facts, warnings=tuple(warnings), other_files=other_files)
         reply = status_of(facts, digests, self.driver.state, self.driver.now)
         reply.replication = self._hello.replication
+        reply.activation.CopyFrom(self._activator.to_wire(self.driver.state))
         reply.notes.extend(self._service.ledger.notes(time.time()) if self._service else ())
         if address := self.config.service_address:
             reply.service_address = str(address.interface)

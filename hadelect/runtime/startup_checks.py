@@ -18,6 +18,8 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.pool_name import HADELECT
 from hadelect.core.vocabulary import Rules
+from hadelect.runtime import activation
+from hadelect.runtime.activation import Activation
 from hadelect.runtime.admin.proofs import Proofs
 from hadelect.runtime.config_checks import (
     HAD_START_CHECKS,
@@ -87,6 +89,7 @@ class Prepared:
     log: Log
     history: History
     proofs: Proofs
+    activation: Activation
 
 
 def prepare(config: Config) -> Prepared:
@@ -113,9 +116,8 @@ def prepare(config: Config) -> Prepared:
     rules = rules_of(config, voters.members, voters.witnesses)
     found_here = (*store.warnings, *(tls.warnings if tls else ()))
     config = replace(config, warnings=(*config.warnings, *found_here))
-    return Prepared(
-        config, rules, members, store, tls, place, udp, log, past, Proofs(config.state_dir)
-    )
+    proofs, stage = Proofs(config.state_dir), activation.read(config.state_dir)
+    return Prepared(config, rules, members, store, tls, place, udp, log, past, proofs, stage)
 
 
 def logged(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:

@@ -179,7 +179,7 @@ class Module:
     name: str  # This is what the administrator writes after `--scheduler`.
     started: str  # This is the name of the program that its recipe starts.
     program: type[Program]
-    recipe: Callable[[], Recipe]
+    recipe: Callable[[ControlleeSpec | None], Recipe]
     service: Callable[[Callable[[], Config]], Service] | None = None  # HAD_SCHEDULER needs this.
     advertiser: Callable[[], Advertiser] | None = None
     # The scheduler only appends to the files of these names, and keeps them open.

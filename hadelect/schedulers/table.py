@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec, PoolView
-from hadelect.config.values import Settings
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import CommandKind
 from hadelect.schedulers import htcondor, slurm, torque
@@ -116,21 +115,21 @@ def recipe_named(text: str) -> Recipe:
     """`text` is the name of a module, or a program with its arguments. Raises SetupError."""
     program, _, arguments = text.strip().partition(" ")
     if module := module_named(program):
-        return module.recipe()
+        return module.recipe(None)
     if not program.startswith("/"):
         raise SetupError(f"{text} is no scheduler: name {NAMES}, or a program's full path")
     if not (Path(program).is_file() and os.access(program, os.X_OK)):
         raise SetupError(f"{program} is no program; correct the path")
-    return Recipe(program, arguments.strip())
+    return Recipe(program, arguments=arguments.strip())
 
 
-def recipe_in(settings: Settings) -> Recipe:
-    """Return the recipe of the program that this configuration runs. Raises SetupError."""
-    program = settings.text(settings.controllee)
+def recipe_for(spec: ControlleeSpec) -> Recipe:
+    """Return the recipe of the program that hadelect.conf runs. Raises SetupError."""
+    program = spec.argv[0] if spec.argv else ""
     name = Path(program).name
     known = (one for one in MODULES if name in (one.started, one.program.wrapper))
     module = next(known, None) if name else None
-    return module.recipe() if module else Recipe(program)
+    return module.recipe(spec) if module else Recipe(program, spec)
 
 
 async def check_machines(pool: PoolView, seconds: float) -> Findings:

@@ -11,7 +11,7 @@ from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.net.knock import Found
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
-from hadelect.schedulers.table import recipe_in
+from hadelect.schedulers.table import recipe_for
 from hadelect.setup import steps
 from hadelect.setup.certificates import Authority, Identity
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
@@ -154,7 +154,7 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
         next_steps = steps.of_witness(me, parcel.purpose)
     else:
         _require_own_disk(pool)
-        scheduler = recipe_in(settings)
+        scheduler = recipe_for(pool.controllee)
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
         next_steps = steps.of_member(me, parcel.purpose, pool, scheduler)

@@ -25,7 +25,7 @@ def _start_witness() -> Step:
     return Step("On every witness:", (f"{START} {HAD_UNIT}",))
 
 
-def _drill() -> Step:
+def drill() -> Step:
     text = "Once, on any member, prove the pool (in a script, add --yes):"
     return Step(text, (f"{HADELECT} drill",))
 
@@ -102,19 +102,25 @@ def _start(pool: Pool) -> tuple[str, ...]:
 
 
 def of_witness(me: Address, purpose: Purpose) -> list[Step]:
-    return [_start_witness(), *_joining(purpose, f"{me.name} --witness")]
+    return [_activation(purpose), *_joining(purpose, f"{me.name} --witness")]
 
 
 def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
-    steps = [*_mounts(pool), *scheduler.preparations(pool), *scheduler.stops(pool)]
-    start = _start(pool)
-    if purpose is not Purpose.FOUNDER:
-        return [*steps, Step("Start this member:", start), *_joining(purpose, me.name), _drill()]
-    if pool.replicates:
-        steps.append(_adoption_if_any() if scheduler.is_new else _adoption(me, pool))
-    steps += [Step("Only then, on every member:", start)]
-    steps += [_start_witness()] if pool.witnesses else []
-    return [*steps, _drill()]
+    steps = [*_mounts(pool), *scheduler.preparations(pool), _activation(purpose)]
+    return [*steps, *_joining(purpose, me.name), *scheduler.clients(pool), drill()]
+
+
+def _activation(purpose: Purpose) -> Step:
+    where = "On every machine of the pool, last where the scheduler runs. Jobs run on:"
+    return Step(
+        where if purpose is Purpose.FOUNDER else "On this machine:", (f"{HADELECT} activate",)
+    )
+
+
+def for_lost(names: list[str], danger: str) -> list[Step]:
+    """Return what makes the machines harmless that `activate` or `deactivate` has not reached."""
+    text = f"When it boots, {danger}. Boot it without a network, and disable that service first."
+    return [Step(f"{name} was not reached. {text}") for name in names]
 
 
 def _mounts(pool: Pool) -> list[Step]:
@@ -129,13 +135,6 @@ def _adoption(me: Address, pool: Pool) -> Step:
         where = f"On {me.host}, where the scheduler runs now,"
     adopt = (f"{START} {REPLICATION_UNIT}", f"{HADELECT} state adopt --reason migration")
     return Step(f"{where} make its files the pool's state once it has stopped:", adopt)
-
-
-def _adoption_if_any() -> Step:
-    return Step(
-        "Only if a member has a queue already, make it the pool's state. There, run"
-        f" `{START} {REPLICATION_UNIT}; {HADELECT} state adopt --reason migration`."
-    )
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:

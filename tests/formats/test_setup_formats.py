@@ -6,11 +6,28 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.runtime import activation
+from hadelect.runtime.activation import Activation, Stage
 from hadelect.runtime.admin.proofs import Proofs
 from hadelect.setup.certificates import Authority
 from hadelect.setup.parcel import Purpose, read_parcel
 
 HERE = Path(__file__).parent
+
+
+def test_the_stage_of_activation(tmp_path: Path) -> None:
+    assert activation.read(tmp_path) == Activation(Stage.ACTIVE)
+    shutil.copy(HERE / "activation.json-1", tmp_path / "activation.json")
+    found = activation.read(tmp_path)
+    assert found == Activation(Stage.DEACTIVATED, "cm2:51450")
+    activation.write(tmp_path, found)
+    assert (tmp_path / "activation.json").read_bytes() == (HERE / "activation.json-1").read_bytes()
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"format": 2, "stage": "active"}'])
+def test_a_damaged_stage_does_not_lead(tmp_path: Path, text: str) -> None:
+    (tmp_path / "activation.json").write_text(text)
+    assert activation.read(tmp_path).stage is Stage.WAITING
 
 
 def test_the_times_of_a_drill(tmp_path: Path) -> None:

@@ -83,16 +83,6 @@ def submit(name: str, script: str, *, is_held: bool) -> str:
     return f"echo {shlex.quote(chr(10).join(lines))} | condor_submit -terse"
 
 
-def _start_hadelect(heads: Sequence[Machine], steps: list[str], witness: Machine) -> None:
-    """Type the last steps that `init` has printed on the first head node."""
-    *adoption, both, votes = [
-        one for one in steps if one.startswith("systemctl enable") or " state adopt" in one
-    ]
-    heads[0].sh("; ".join(adoption))
-    on_all(heads, f"{both}; sync")
-    witness.sh(f"{votes}; sync")
-
-
 class Negotiator(Batch):
     """Bob is served when a job of his has been matched and has run. He uses login's own schedd."""
 
@@ -116,19 +106,13 @@ class Negotiator(Batch):
         (first, second), login = self.heads, self.login
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
-        ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
-        second.sh(manual.typed("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
         others = {second.full_name: second, "login": login}
         steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
-        for head in self.heads:
-            head.sh(among(steps[head], "cp "))
         lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = ", step)]
         for machine in self.machines:
             machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
         login.sh(f"condor_reconfig; {among(steps[first], 'condor_restart')}; sync")
-        for head in (second, first):
-            head.sh(among(steps[head], "condor_reconfig"))
-        _start_hadelect(self.heads, steps[first], login)
+        manual.activate(self.machines)
         Judge(self).recovers(may_lose=False)  # The new collector may need the advice of `status`.
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
@@ -158,12 +142,7 @@ class Schedd(Batch):
         command = manual.typed("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
         witness = {"login": login} if "--witness" in options else {}
         steps = manual.init(first, {"cm2": second, **witness}, command)
-        for head in self.heads:
-            head.sh(f"{among(steps[head], 'install -d')}; {among(steps[head], 'cp ')}")
-        if witness:
-            _start_hadelect(self.heads, steps[first], login)
-        else:
-            on_all(self.heads, f"{among(steps[first], 'systemctl enable')}; sync")
+        manual.activate([first, second, *witness.values()], "--here", SCHEDD)
         assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)
         login.sh(among(steps[first], "printf"))
         token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))

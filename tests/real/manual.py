@@ -65,6 +65,12 @@ def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machi
     }
 
 
+def activate(machines: Sequence[Machine], options: str = "", hadelect: str = "hadelect") -> None:
+    """The first machine has the state. It comes last, and gets the options."""
+    for machine in reversed(machines):
+        print(machine.sh(f"{hadelect} activate {options * (machine is machines[0])}"))
+
+
 def among(printed: list[str], beginning: str) -> str:
     """The one printed command that begins so."""
     (found,) = [command for command in printed if command.startswith(beginning)]

@@ -59,13 +59,16 @@ class Cluster(Batch):
         ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
         self.login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
 
-    def start(self) -> None:
+    def start(self, conf: str = OLD_CONF, controllers: int = 2) -> None:
         for machine in self.machines:
             machine.write("/etc/slurm/pool.conf", POOL_CONF)
             machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
-            machine.write("/etc/slurm/slurm.conf", OLD_CONF)
+            machine.write("/etc/slurm/slurm.conf", conf)
         self.login.sh(f"chmod 755 /shared; install -d -o slurm -g slurm -m 700 {SHARED_STATE}")
-        on_all(self.heads, "systemctl enable --now munge slurmctld")
+        if STATE in conf:
+            self.heads[0].sh(f"install -d -o slurm -g slurm -m 700 {STATE}")
+        on_all(self.heads, "systemctl enable --now munge")
+        on_all(self.heads[:controllers], "systemctl enable --now slurmctld")
         self.login.sh("systemctl enable --now munge slurmd")
         self.answers()
 

@@ -31,12 +31,11 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
     with site.running():
         cluster.start()
         manual.install(site.machines, package)
-        on_all(cluster.heads, "systemctl disable --now slurmctld; systemctl mask slurmctld")
-        on_all(cluster.heads, f"install -d -o slurm -g slurm -m 700 {STATE}")
+        on_all(cluster.heads, "systemctl stop slurmctld")  # The pool begins without jobs.
         on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
         manual.init(first, {"cm2": second, "login": login}, manual.typed("slurm.md", INIT))
-        on_all(cluster.heads, "systemctl enable --now hadelect-replication hadelect-had; sync")
-        login.sh("systemctl enable --now hadelect-had; systemctl restart slurmd")
+        manual.activate(site.machines, "--here")
+        login.sh("systemctl restart slurmd")
         cluster.answers()
         all_ok(first)
         judge = Judge(cluster, runs_jobs=True)

@@ -13,7 +13,7 @@ from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.condor import CONFIG, NAMES, Pool
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import all_ok, among
+from tests.real.manual import all_ok
 
 FACTORS = itertools.count(2001)
 LEASE = 3
@@ -90,20 +90,14 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
     first, *rest = pool.managers
     command = typed("hadelect init --scheduler htcondor")
-    steps = manual.init(first, {one.full_name: one for one in rest}, command)[last]
-    on_all(pool.managers, among(steps, "cp "))
-    for machine in (*others, last):
-        machine.sh(among(steps, "condor_reconfig"))
-    until(lambda: not pool.negotiators.running(), 60, lambda: "condor_had's negotiator runs on")
+    manual.init(first, {one.full_name: one for one in rest}, command)
+    on_all(others, typed("hadelect activate"))
+    assert pool.negotiators.running() == [last]
     pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
-    ended = time.monotonic()
-    marked = f"grep -q 'PriorityFactor {factor}' $(condor_config_val SPOOL)/Accountantnew.log"
-    assert not last.tried(marked).returncode, "the priorities were lost before hadelect had them"
-    last.sh(steps[steps.index(among(steps, "hadelect state adopt")) - 1])
-    last.sh(among(steps, "hadelect state adopt"))
-    on_all(pool.managers, among(steps, "systemctl enable --now hadelect-replication hadelect-had"))
+    began = time.monotonic()
+    print(last.sh(typed("hadelect activate --here")))
     pool.next_match()
-    print(f"the move: {time.monotonic() - ended:.1f} s from the old negotiator's end to a match")
+    print(f"the move: {time.monotonic() - began:.1f} s from the cut-over's start to a match")
     assert pool.factor() == factor
     all_ok(pool.managers[0])
     pool.negotiators.never_two()
@@ -276,12 +270,12 @@ def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
 
 def test_back_to_condor_had(pool: Pool) -> None:
     factor, last = mark_priorities(pool), pool.negotiators.leader()
-    for machine in (last, *pool.negotiators.standbys()):
-        machine.sh(typed("systemctl disable --now hadelect-had"))
-    on_all(pool.managers, typed("systemctl disable --now hadelect-replication"))
-    assert not pool.negotiators.running()
+    standbys = pool.negotiators.standbys()
+    for machine in (last, *standbys):
+        print(machine.sh(typed("hadelect deactivate")))
+    assert pool.negotiators.running() == [last]
     pool.negotiators.never_two()  # From here on, condor_had decides.
-    on_all(pool.managers, f"rm {typed(f'{CONFIG}/99-hadelect.config')}")
-    on_all(pool.managers, typed("condor_reconfig"))
+    on_all(standbys, f"rm {typed(f'{CONFIG}/99-hadelect.config')}")
+    on_all(standbys, typed("condor_reconfig"))
     pool.next_match(seconds=400)
     assert pool.factor() == factor

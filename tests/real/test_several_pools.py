@@ -56,11 +56,9 @@ def set_up(site: Site, pool: Pool) -> None:
     first, second, login = site.machines
     first.sh(f"mkdir -p {pool.state}; echo it ran here before > {pool.state}/jobs")
     steps = manual.init(first, {"cm2": second, "login": login}, pool.init)
-    *_, replication, adopt, start, witness, drill = steps[first]
-    assert (start in steps[second], steps[login]) == (True, [witness])
-    first.sh(f"{replication}\n{adopt}")
-    on_all([first, second], start)
-    login.sh(witness)
+    activate, drill = steps[first][-2:]
+    assert steps[login] == [activate] == [f"{pool.hadelect} activate"]
+    manual.activate(site.machines, hadelect=pool.hadelect)
     pool.all_ok(site)
     first.sh(f"{drill} --yes")
     pool.all_ok(site)

@@ -10,7 +10,7 @@ import pytest
 from tests.real import manual
 from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all, power_cut
-from tests.real.manual import DEPLOY, all_ok, among
+from tests.real.manual import DEPLOY, all_ok
 from tests.real.packages import CHECKOUT
 from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
 
@@ -37,23 +37,19 @@ def cluster(
 
 
 def test_from_a_shared_state_save_location(cluster: Cluster) -> None:
-    """The state is copied to the second head node, which does not lead first."""
+    """The state is copied to the second head node, which is not the first."""
     heads, login = cluster.heads, cluster.login
     cluster.submit(30)
     login.sh("sbatch -J long -o /dev/null --wrap 'sleep 9999'")
     login.wait_for("squeue -h -t running | grep long")
     before = cluster.queue()
     on_all(heads, typed(f"install -d -o slurm -g slurm -m 700 {STATE}"))
-    on_all(heads, typed("systemctl disable --now slurmctld; systemctl mask slurmctld"))
+    on_all(heads[::-1], typed("systemctl stop slurmctld"))
     heads[1].sh(typed(f"rsync -a --delete {SHARED_STATE}/ {STATE}/"))
     on_all(cluster.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
     login.sh("systemctl restart slurmd")
-    printed = manual.init(heads[0], {"cm2": heads[1], "login": login}, typed(INIT))
-    steps = printed[heads[1]]
-    heads[1].sh(steps[steps.index(among(steps, "hadelect state adopt")) - 1])
-    heads[1].sh(among(steps, "hadelect state adopt"))
-    on_all(heads, among(steps, "systemctl enable --now hadelect-replication hadelect-had"))
-    login.sh(among(printed[login], "systemctl enable"))
+    manual.init(heads[0], {"cm2": heads[1], "login": login}, typed(INIT))
+    manual.activate([heads[1], heads[0], login])
     cluster.answers()
     assert cluster.queue() == before
     assert "long" in login.sh("squeue -h -t running")
@@ -281,13 +277,14 @@ def test_keeping_a_shared_state_save_location(cluster: Cluster) -> None:
         heads[0], {"cm2": heads[1], "login": login}, f"{INIT} --state-is shared --force"
     )
     steps = printed[heads[0]]
-    on_all(heads, among(steps, "systemctl disable"))
-    lines = [among(steps, key) for key in ("SlurmctldHost=", "MessageTimeout=")]
+    lines = list(dict.fromkeys(step for step in steps if re.fullmatch(r"\w+=\S+", step)))
     kept = [line for line in OLD_CONF.splitlines() if not line.startswith("SlurmctldHost=")]
     for machine in cluster.machines:
         machine.write("/etc/slurm/slurm.conf", "\n".join([*lines, *kept, ""]))
+    assert "--standby" in heads[1].sh("hadelect activate", code=1)
+    heads[1].sh(typed("hadelect activate --standby"))
+    manual.activate([heads[0], login])
     login.sh("systemctl restart slurmd")
-    on_all(heads, "systemctl enable --now hadelect-had")
     cluster.answers()
     all_ok(login)
     with judged(cluster, "drill with a shared state"):

@@ -9,7 +9,7 @@ import pytest
 from tests.real import manual
 from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import DEPLOY, all_ok, among
+from tests.real.manual import DEPLOY, all_ok
 from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
 
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
@@ -33,9 +33,9 @@ def cluster(
             machine.sh(f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
         on_all(site.machines, "systemctl enable --now munge; systemctl mask slurmctld")
         on_all(heads, f"install -d -o slurm -g slurm -m 700 {STATE}")
-        printed = manual.init(heads[0], {"cm2": heads[1], "login": login}, INIT)
+        manual.init(heads[0], {"cm2": heads[1], "login": login}, INIT)
         on_all(heads, "systemctl enable --now hadelect-replication hadelect-had")
-        login.sh(among(printed[login], "systemctl enable"))
+        login.sh("systemctl enable --now hadelect-had")
         login.sh("chmod 755 /shared; systemctl enable --now slurmd")
         cluster.answers()
         cluster.submit(30)

@@ -4,6 +4,8 @@ The first pool shares server_priv in mode `lock`, and its clients have a list of
 with `pbs_server --ha`. The second one replicates server_priv, and has a service address.
 """
 
+import re
+
 import pytest
 
 from tests.real import manual
@@ -97,3 +99,16 @@ class TestReplicated(Stories):
 
     def test_no_job_stays_running(self, cluster):
         cluster.all_jobs_end()
+
+    def test_the_way_back(self, judge, cluster):
+        leader = cluster.controllers.leader()
+        with cluster.a_job_runs_on():
+            leader.sh(re.findall(" {4}(echo .*)", leader.sh("hadelect deactivate", code=1))[0])
+            printed = leader.sh("hadelect deactivate")
+            print(printed)
+            others = [machine for machine in cluster.machines if machine is not leader]
+            on_all(others, "\n".join(re.findall("^ {7}(.*)", printed, re.MULTILINE)))
+            judge.is_served_again()
+        leader.sh("systemctl is-active pbs_server")
+        assert cluster.controllers.running() == [leader]
+        cluster.controllers.never_two()

@@ -35,16 +35,11 @@ def follow_the_steps(cluster: Cluster, command: str) -> None:
     if "--address" in command:
         step([first], "qmgr")
     step([login], "sed", "pkill -HUP", "printf")
-    step(cluster.heads, "if pgrep", "systemctl disable")
-    step(cluster.machines, "echo", "systemctl restart trqauthd")
-    step(cluster.heads, "mkdir", "systemctl daemon-reload", "systemctl enable pbs_sched")
-    if "--witness" in command:
-        adopt = "hadelect state adopt"
-        first.sh(f"systemctl enable --now hadelect-replication; {among(printed, adopt)}")
-        step(cluster.heads, "systemctl enable --now hadelect-replication hadelect-had")
-        step([login], "systemctl enable --now hadelect-had")
-    else:
-        step(cluster.heads, "systemctl enable --now hadelect-had")
+    name_servers, _ = [one for one in printed if one.startswith("echo")]
+    on_all(cluster.heads, name_servers)
+    manual.activate([first, *others.values()], "--here")
+    login.sh(f"{name_servers}; {among(printed, 'systemctl restart trqauthd')}")
+    if "--witness" not in command:
         first.sh("hadelect certs issue login --client; mv /etc/hadelect/carry/login.json /shared/")
         login.sh("hadelect init --from /shared/login.json")
     on_all(cluster.machines, "sync")

@@ -31,7 +31,7 @@ def test_the_safest_mode(machine: Machine, options, mode, replicates):
     config = load(machine.conf)
     assert (config.arbitration, config.replication is not None) == (mode, replicates)
     assert printed.startswith(f"mode {mode}: ")
-    assert ("state adopt" in printed) == replicates
+    assert "hadelect activate" in printed
 
 
 @pytest.mark.parametrize(("kind", "said"), [("nfs4", "is shared"), ("xfs", "is replicated")])

@@ -9,9 +9,9 @@ import pytest
 from hadelect.config.load import load
 from hadelect.config.model import CheckSpec
 from hadelect.schedulers import torque
-from hadelect.schedulers.recipe import deploy
+from hadelect.schedulers.recipe import Pool, deploy
 from hadelect.schedulers.state_faults import crowded_state
-from hadelect.schedulers.table import recipe_in
+from hadelect.schedulers.table import recipe_for
 from hadelect.setup.pool import settings_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
 from tests.setup.conftest import WITNESS, Machine
@@ -40,6 +40,12 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("SLURM_CONF", str(home / "slurm.conf"))
     monkeypatch.setenv("CONDOR_CONFIG", str(home / "condor_config"))
     return home
+
+
+def recipe_of(machine: Machine):
+    """Return the recipe and the pool as `activate` has them."""
+    pool = Pool.of(settings_in(machine.conf.read_text(), machine.conf))
+    return recipe_for(pool.controllee), pool
 
 
 def commands(report: dict) -> list[str]:
@@ -97,8 +103,10 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
 
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
 def test_slurm_conf_must_name_the_address(machine: Machine, address, is_advised):
-    report = machine.report("--scheduler", "slurm", "--address", f"{address}/24")
-    assert any(one.startswith("SlurmctldHost") for one in commands(report)) == is_advised
+    machine.init("--scheduler", "slurm", "--address", f"{address}/24")
+    recipe, pool = recipe_of(machine)
+    assert bool(recipe.hindrances(pool)) == is_advised
+    assert bool(recipe.hindrances_without_pool(pool)) != is_advised
 
 
 def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machine, home: Path):
@@ -129,7 +137,7 @@ def test_torque_knows_a_service_address_by_its_name(machine: Machine, home, monk
 
 def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: Path):
     settings = settings_in("HAD_CONTROLLEE = PBS\nPBS = /usr/share/hadelect/pbs/pbs-server\n", home)
-    assert recipe_in(settings).example == "pbs"
+    assert recipe_for(Pool.of(settings).controllee).example == "pbs"
 
 
 def test_slurm_needs_an_address(machine: Machine):
@@ -142,12 +150,14 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
             "HAD_LIST = <127.0.0.1:9618?sock=had>, 10.77.0.2:9618\nHAD_USE_PRIMARY = TRUE\n"
             "DAEMON_LIST = MASTER COLLECTOR NEGOTIATOR HAD SCHEDD\n"
         )
-    report = machine.report("--scheduler", "htcondor")
+    machine.init("--scheduler", "htcondor")
     config = load(machine.conf)
     assert [entry.name for entry in config.members] == ["127.0.0.1:51450", "10.77.0.2:51450"]
     assert config.use_primary
     assert config.replication.roots == (home / "Accountantnew.log",)
-    assert any("'DAEMON_LIST = MASTER, COLLECTOR, SCHEDD'" in one for one in commands(report))
+    recipe, pool = recipe_of(machine)
+    assert "'DAEMON_LIST = MASTER, COLLECTOR, SCHEDD'" in recipe.takeover(pool)[0]
+    assert "LOCAL_CONFIG_DIR" in str(recipe.hindrances(pool))
 
 
 def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path):
@@ -155,7 +165,11 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
         file.write(f"COLLECTOR_HOST = 127.0.0.1:9619\nLOCAL_CONFIG_DIR = /a, {home}/my.d\n")
     printed = commands(machine.report("--scheduler", "htcondor"))
     assert "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619" in printed
-    assert any(one.endswith(f" {home}/my.d/99-hadelect.config") for one in printed)
+    recipe, pool = recipe_of(machine)
+    assert recipe.takeover(pool)[0].endswith(f" {home}/my.d/99-hadelect.config")
+    assert [step.commands for step in recipe.hindrances(pool)] == [
+        ("COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619",)
+    ]
     given = load(machine.conf).controllee.environment
     assert given == (("CONDOR_CONFIG", f"{home}/condor_config"),)
 
@@ -179,8 +193,6 @@ def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machi
     port = "SCHEDD_ARGS=-f -p 9616"
     printed = "\n".join(commands(machine.report(*second, "--set", port)))
     assert all(word in printed for word in ('"ha-q@"', ":9616>", "/ha-q.ad"))
-    assert "state adopt" not in printed
-    assert "Only if a member has a queue" in machine.init(*second, "--set", port).stdout
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ def test_a_second_pool_leaves_the_first_as_it_is(machine: Machine, tmp_path: Pat
 def test_every_step_names_the_pool(machine: Machine, tmp_path: Path):
     steps = machine.report(*B, *POOL, "--state", tmp_path / "b")["steps"]
     commands = "\n".join(one for step in steps for one in step["commands"])
-    assert "systemctl enable --now hadelect-replication@b hadelect-had@b" in commands
+    assert "hadelect --pool-name b activate" in commands
     assert not re.findall(
         r"hadelect (?!--pool-name b )|hadelect-(?:had|replication)\b(?!@b)", commands
     )
@@ -150,7 +150,7 @@ def parcel(machine: Machine) -> Path:
 
 def test_the_carried_file_knows_the_name(machine: Machine, parcel: Path, tmp_path: Path):
     other = Machine(tmp_path / "other")
-    assert "hadelect-had@b" in other.init("--from", parcel).stdout
+    assert "--pool-name b activate" in other.init("--from", parcel).stdout
     assert conf(other, "b").read_text() == conf(machine, "b").read_text()
     assert not other.conf.exists()
     other.run("certs", "install", parcel, "--config", conf(other, "b"))

@@ -49,11 +49,13 @@ from hadelect.pb.control_pb2 import (
     RestartRequest,
     RestoreStateRequest,
     RetryRequest,
+    SetActivationRequest,
     StatusReply,
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
+from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver, Observer
@@ -215,6 +217,7 @@ class CommandDeps:
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
+    activator: Activator
     service: ServiceWatch | None = None
 
     async def channel(
@@ -315,6 +318,11 @@ class Commands:
             return await self._restore_state(request)
         return await self._forward_to_leader(OperateRequest(restore_state=request), MAX_WAIT)
 
+    async def set_activation(self, request: SetActivationRequest) -> CommandReply:
+        if request.member == self.me:
+            return await self._deps.activator.change(request)
+        return await self._forward_to(request.member, OperateRequest(set_activation=request))
+
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
             return f"{self.me} is no member of this pool: type this on a member"
@@ -354,6 +362,8 @@ class Commands:
                     request.sender, take_facts(request.examine.facts)
                 )
                 return CommandReply(ok=True, text=lacks, warning=unserved)
+            case "set_activation" if request.set_activation.member == self.me:
+                return await self._deps.activator.change(request.set_activation)
             case "restore_state":
                 return await self._restore_state(request.restore_state)
             case _:
@@ -814,6 +824,12 @@ class ControlService(ControlServicer):
     ) -> CommandReply:
         await self._require_socket(context)
         return await self._commands.restore_state(request)
+
+    async def SetActivation(  # noqa: N802
+        self, request: SetActivationRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.set_activation(request)
 
     async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
         await self._require_socket(context)

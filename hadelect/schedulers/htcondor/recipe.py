@@ -1,14 +1,14 @@
 """How `hadelect init` sets up HTCondor's negotiator and its schedd. condor_config_val answers."""
 
-import os
 import shlex
 from pathlib import Path
 
 from hadelect.config import parser, values
+from hadelect.config.model import ControlleeSpec
 from hadelect.core import pool_name
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
-from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, USUAL_CONFIGS, port_in
+from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.recipe import (
     Pool,
@@ -16,6 +16,7 @@ from hadelect.schedulers.recipe import (
     SetupError,
     Step,
     deploy,
+    environ_of,
     guard_lines,
     host_in,
     installed,
@@ -33,20 +34,39 @@ FOR_A_DEAD_COLLECTOR = (
 )
 
 
+FOR_THE_MASTER = "99-hadelect.config"
+DAEMONS = "condor_config_val DAEMON_LIST"
+# A file that HTCondor reads after ours may set DAEMON_LIST again.
+REQUIRE_NO_NEGOTIATOR = (
+    f"if {DAEMONS} | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
+    f" echo Take {', '.join(NOT_FOR_THE_MASTER)} out of this line:;"
+    " condor_config_val -verbose DAEMON_LIST; exit 1; fi"
+)
+RECONFIGURE = "if systemctl is-active --quiet condor; then condor_reconfig; fi"
+
+
 class CondorRecipe(Recipe):
     example = "htcondor"
 
-    def __init__(self, program: str) -> None:
-        installed("condor_config_val")
+    def __init__(self, program: str, spec: ControlleeSpec | None) -> None:
+        """HTCondor's other daemons do not have the settings that only our daemon is given."""
+        installed("condor_config_val", spec)
+        ours = dict(spec.environment) if spec else {}
+        environ = {
+            name: value
+            for name, value in environ_of(spec).items()
+            if not (name in ours and name.upper().startswith("_CONDOR_"))
+        }
         try:
-            self._settings = Tools([program], os.environ).settings(*SETTINGS)
+            self._settings = Tools([program], environ).settings(*SETTINGS)
         except OSError as error:
             remedy = "correct it, or set CONDOR_CONFIG"
             raise SetupError(
                 f"HTCondor's configuration cannot be read ({error}); {remedy}"
             ) from None
         super().__init__(self._settings[program.removeprefix("condor_").upper()])
-        named = os.environ.get("CONDOR_CONFIG", "")
+        self.environ = environ
+        named = environ.get("CONDOR_CONFIG", "")
         self._conf = str(Path(named).absolute()) if Path(named).is_file() else named
 
     def _list(self, name: str) -> list[str]:
@@ -56,21 +76,34 @@ class CondorRecipe(Recipe):
         """Return the value for <X>_ENVIRONMENT. The daemon must read what `init` has read."""
         return ";".join([*([f"CONDOR_CONFIG={self._conf}"] if self._conf else []), *more])
 
-    def _installation(self, name: str) -> tuple[str, str]:
-        """Return the command that has HTCondor read this file of ours last, and the file then."""
-        ours = shlex.quote(f"{deploy()}/htcondor/{name}")
-        if directories := self._list("LOCAL_CONFIG_DIR"):
-            place = shlex.quote(f"{directories[-1]}/{name}")
-            return f"cp {ours} {place}", place
-        place = shlex.quote(self._conf or str(USUAL_CONFIGS[0]))
-        return f"cat {ours} >> {place}", place
+    def _place_of(self, name: str) -> Path:
+        """Return where HTCondor reads this file of ours last."""
+        return Path(*self._list("LOCAL_CONFIG_DIR")[-1:], name)
+
+    def _installation(self, name: str, *more: str) -> str:
+        """Return the command that installs this file of ours, with these lines added."""
+        ours, place = (
+            shlex.quote(str(one)) for one in (deploy() / "htcondor" / name, self._place_of(name))
+        )
+        added = "".join(f" echo {shlex.quote(line)};" for line in more)
+        return f"{{ cat {ours};{added} }} > {place}" if more else f"cp {ours} {place}"
+
+    def hindrances(self, pool: Pool) -> list[Step]:
+        if self._list("LOCAL_CONFIG_DIR"):
+            return []
+        text = (
+            "hadelect installs one file of its own. On every head node, make a directory for it,"
+            " and name that in HTCondor's configuration:"
+        )
+        return [Step(text, ("LOCAL_CONFIG_DIR = /etc/condor/config.d",))]
 
 
 class NegotiatorRecipe(CondorRecipe):
     pool = "condor"
+    may_have_our_ports = True
 
-    def __init__(self) -> None:
-        super().__init__(NEGOTIATOR)
+    def __init__(self, spec: ControlleeSpec | None = None) -> None:
+        super().__init__(NEGOTIATOR, spec)
         collectors = [host_of(entry) for entry in self._list("COLLECTOR_HOST")]
         shared_port = f":{self._settings['SHARED_PORT_PORT']}"
         self.members = [
@@ -93,21 +126,23 @@ NEGOTIATOR_ARGS = -f
 {"HAD_USE_PRIMARY = true" * has_primary}
 {guard_lines(guard)}"""
 
-    def preparations(self, pool: Pool) -> list[Step]:
-        install, ours = self._installation("99-hadelect.config")
-        commands = [install]
-        named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
-        if len(stay := [name for name in named if name not in NOT_FOR_THE_MASTER]) > 2:
-            commands.append(f"echo {shlex.quote('DAEMON_LIST = ' + ', '.join(stay))} >> {ours}")
-        text = (
-            "Take the negotiator from condor_master. Each member's init prints its own lines; here:"
-        )
-        steps = [Step(text, tuple(commands))]
+    def _collector_line(self, pool: Pool) -> list[str]:
+        """Return the line for COLLECTOR_HOST, unless that names every member already."""
         known = self._list("COLLECTOR_HOST")
         wanted = dict.fromkeys(
             [*known, *(collector_entry(one.host, known) for one in pool.members)]
         )
-        collectors = [f"COLLECTOR_HOST = {', '.join(wanted)}"] * (list(wanted) != known)
+        return [f"COLLECTOR_HOST = {', '.join(wanted)}"] * (list(wanted) != known)
+
+    def hindrances(self, pool: Pool) -> list[Step]:
+        text = (
+            "On every machine of the pool, write this line into a file of HTCondor's config.d."
+            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
+        )
+        collectors = [Step(text, (line,)) for line in self._collector_line(pool)]
+        return [*super().hindrances(pool), *collectors]
+
+    def preparations(self, pool: Pool) -> list[Step]:
         write = (
             "On every machine of the pool, write these lines into a file of HTCondor's config.d."
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
@@ -118,16 +153,32 @@ NEGOTIATOR_ARGS = -f
             " may ignore a central manager for minutes after its reboot:"
         )
         return [
-            *steps,
-            Step(write, (*collectors, *FOR_A_DEAD_COLLECTOR)),
+            *super().hindrances(pool),
+            Step(write, (*self._collector_line(pool), *FOR_A_DEAD_COLLECTOR)),
             Step(restart, ("condor_restart -schedd",)),
         ]
 
-    def stops(self, pool: Pool) -> list[Step]:
-        text = "On every member, last where the negotiator runs (never condor_restart):"
-        old = "'condor_(negotiat|had|replicat)'"  # The last two have the ports that we need.
-        stop = f"condor_reconfig; while pgrep {old} >/dev/null; do sleep 1; done"
-        return [Step(text, (stop,))]
+    def stop(self, pool: Pool) -> list[str]:
+        """`condor_restart` and a stop of condor.service would empty the collector."""
+        return [*self._without_negotiator(), "condor_reconfig"]
+
+    def takeover(self, pool: Pool) -> list[str]:
+        return [*self._without_negotiator(), RECONFIGURE, "systemctl enable --now condor"]
+
+    def handback(self, pool: Pool) -> list[str]:
+        """If the administrator's own files have no negotiator on this machine, ours adds it."""
+        ours = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
+        add = f"echo 'DAEMON_LIST = $(DAEMON_LIST), NEGOTIATOR' > {ours}"
+        return [f"rm -f {ours}", f"{DAEMONS} | grep -qiw NEGOTIATOR || {add}", "condor_reconfig"]
+
+    def _without_negotiator(self) -> list[str]:
+        """A file of ours that does its job stays, because the administrator may have changed it."""
+        named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
+        stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
+        if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
+            return []
+        more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
+        return [self._installation(FOR_THE_MASTER, *more), REQUIRE_NO_NEGOTIATOR]
 
 
 class ScheddRecipe(CondorRecipe):
@@ -135,13 +186,13 @@ class ScheddRecipe(CondorRecipe):
 
     pool = "schedd"
     needs_address = True
-    is_new = True
     PORT = 9615
+    FOR_USERS = "60-hadelect-schedd.config"
     # Otherwise a command that is under way at a power cut waits six minutes for its answer.
     NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 
-    def __init__(self) -> None:
-        super().__init__(SCHEDD)
+    def __init__(self, spec: ControlleeSpec | None = None) -> None:
+        super().__init__(SCHEDD, spec)
         own = f"ha-{pool_name.chosen() or self.pool}"
         self._name = f"{own}@"
         # With this file, HTCondor's commands ask no collector. A mere address would not do: they
@@ -167,10 +218,13 @@ SCHEDD_ENVIRONMENT  = {self._environment(*own)}
 SCHEDD_STOP_TIMEOUT = 120
 {guard_lines(guard)}"""
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
-        install, _ = self._installation("60-hadelect-schedd.config")
-        steps = [Step("On every member, make the spool, and let users submit:", (spool, install))]
+        is_there = self._place_of(self.FOR_USERS).exists()
+        return [spool, *([] if is_there else [self._installation(self.FOR_USERS)])]
+
+    def clients(self, pool: Pool) -> list[Step]:
+        steps = []
         if pool.address is not None:
             ip = pool.address.interface.ip
             host = f"[{ip}]" if ip.version == 6 else ip
@@ -189,6 +243,3 @@ SCHEDD_STOP_TIMEOUT = 120
             choice = f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self._ad} {self.NOTICES_A_MOVE}"
             steps.append(Step(text, (choice,)))
         return steps
-
-    def stops(self, pool: Pool) -> list[Step]:
-        return []

@@ -1,8 +1,10 @@
 """How `hadelect init` sets up slurmctld."""
 
-import os
+import shlex
+import socket
 from pathlib import Path
 
+from hadelect.config.model import ControlleeSpec
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.schedulers.recipe import (
     Pool,
@@ -12,26 +14,28 @@ from hadelect.schedulers.recipe import (
     guard_lines,
     installed,
     short_name,
-    unit_is_off,
 )
 from hadelect.schedulers.slurm.conf import (
     DEFAULT_STATE,
     PACKAGED_CONFS,
     neighbours_in,
     slurm_settings,
+    slurmctld_options,
 )
 
 
 class SlurmRecipe(Recipe):
     pool, example = "slurm", "slurm"
     needs_address = True
+    unit = "slurmctld"
     MESSAGE_TIMEOUT = 30  # Seconds: so long commands should wait for a slurmctld that moves.
 
-    def __init__(self) -> None:
-        super().__init__(installed("slurmctld"))
+    def __init__(self, spec: ControlleeSpec | None = None) -> None:
+        super().__init__(installed("slurmctld", spec), spec)
         beside = Path(self.program).parents[1] / "etc/slurm.conf"
         usual = next(filter(Path.exists, (*PACKAGED_CONFS, beside)), PACKAGED_CONFS[0])
-        self._conf = Path(os.environ.get("SLURM_CONF") or usual).absolute()
+        named = dict(slurmctld_options(spec.argv)).get("f") if spec else ""
+        self._conf = Path(named or self.environ.get("SLURM_CONF") or usual).absolute()
         self._is_usual = self._conf == usual
         try:
             settings = slurm_settings(self._conf)
@@ -47,6 +51,7 @@ class SlurmRecipe(Recipe):
         self.neighbours = neighbours_in(dict(settings))
         if len(self._hosts) > 1:
             self.shared_because = f"{self._conf} has a backup controller"
+        self._user = dict(settings).get("slurmuser", "root")
         timeout = dict(settings).get("messagetimeout", "")
         self._timeout = int(timeout) if timeout.isdecimal() else 10
 
@@ -62,31 +67,57 @@ SLURMCTLD      = {self.program}
 SLURMCTLD_START_GRACE  = 120
 {guard_lines(guard)}"""
 
-    def preparations(self, pool: Pool) -> list[Step]:
-        if not pool.replicates or pool.state[0].is_dir():
-            return []
-        make = f"install -d -o slurm -g slurm -m 700 {pool.state[0]}"
-        return [Step("On this machine, make StateSaveLocation for SlurmUser:", (make,))]
+    def hindrances(self, pool: Pool) -> list[Step]:
+        text = (
+            f"On every head node, put this into {self._conf}. No other line may name a controller;"
+            " hosts are as in `hostname -s`. The slurmctld that runs does not notice it:"
+        )
+        is_ready = self._timeout >= self.MESSAGE_TIMEOUT and self._has_host_line(pool)
+        return [] if is_ready else [Step(text, self._lines(pool))]
 
-    def stops(self, pool: Pool) -> list[Step]:
-        """slurm.conf comes after the stop: clients with the new one find no slurmctld yet."""
-        steps = [Step("On every member, stop slurmctld; jobs run on:", unit_is_off("slurmctld"))]
-        names = ",".join(short_name(entry.host) for entry in pool.members)
-        lines = []
-        if pool.address and not self._has_host_line(names, str(pool.address.interface.ip)):
-            lines.append(f"SlurmctldHost={names}({pool.address.interface.ip})")
-        if self._timeout < self.MESSAGE_TIMEOUT:
-            lines.append(f"MessageTimeout={self.MESSAGE_TIMEOUT}")
-        if lines:
-            text = (
-                f"On every machine of the cluster, put this into {self._conf}, then restart slurmd."
-                " No other line may name a controller; hosts are as in `hostname -s`:"
+    def clients(self, pool: Pool) -> list[Step]:
+        text = (
+            "After the cut-over, put the same lines into slurm.conf on every other machine of the"
+            " cluster, and restart slurmd:"
+        )
+        return [Step(text, self._lines(pool))]
+
+    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+        text = f"In {self._conf}, replace the SlurmctldHost line by this one:"
+        is_moving = pool.address is not None and self._has_host_line(pool)
+        return [Step(text, (_own_host_line(),))] if is_moving else []
+
+    def clients_without_pool(self, pool: Pool) -> list[Step]:
+        text = "Put this line into slurm.conf on every other machine, and restart slurmd:"
+        return [Step(text, (_own_host_line(),))]
+
+    def takeover(self, pool: Pool) -> list[str]:
+        commands = super().takeover(pool)
+        if pool.replicates and not pool.state[0].is_dir():
+            commands.append(
+                shlex.join(["install", "-d", "-o", self._user, "-m", "700", str(pool.state[0])])
             )
-            steps.append(Step(text, tuple(lines)))
-        return steps
+        return commands
 
-    def _has_host_line(self, names: str, ip: str) -> bool:
+    def _lines(self, pool: Pool) -> tuple[str, ...]:
+        hosts = (
+            [f"SlurmctldHost={_names(pool)}({pool.address.interface.ip})"] if pool.address else []
+        )
+        return (*hosts, f"MessageTimeout={max(self._timeout, self.MESSAGE_TIMEOUT)}")
+
+    def _has_host_line(self, pool: Pool) -> bool:
+        if pool.address is None:
+            return True
+        ip = str(pool.address.interface.ip)
         listed, _, address = " ".join(self._hosts).removesuffix(")").partition("(")
-        return listed == names and (
+        return listed == _names(pool) and (
             address == ip or ip in resolve_within_limit([address]).get(address, ())
         )
+
+
+def _names(pool: Pool) -> str:
+    return ",".join(short_name(entry.host) for entry in pool.members)
+
+
+def _own_host_line() -> str:
+    return f"SlurmctldHost={socket.gethostname().partition('.')[0]}"

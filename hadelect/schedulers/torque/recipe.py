@@ -1,8 +1,13 @@
 """How `hadelect init` sets up pbs_server."""
 
-import os
+import re
+import shlex
+import socket
 from pathlib import Path
 
+from hadelect.config.model import ControlleeSpec
+from hadelect.config.own_entry import resolve_within_limit
+from hadelect.schedulers.machine import run_tool
 from hadelect.schedulers.recipe import (
     Pool,
     Recipe,
@@ -11,16 +16,22 @@ from hadelect.schedulers.recipe import (
     guard_lines,
     host_in,
     installed,
-    unit_is_off,
 )
-from hadelect.schedulers.torque.fitness import name_of, running_daemons, starter_among
+from hadelect.schedulers.torque.fitness import (
+    may_start_jobs,
+    name_of,
+    running_daemons,
+    starter_among,
+)
 from hadelect.schedulers.torque.nodes import RELOAD_MOM
-from hadelect.schedulers.torque.program import HOME, SERVER_NAME, STATE, servers_in
+from hadelect.schedulers.torque.program import HOME, SERVER_NAME, STATE, option_in, servers_in
 
+ANSWER_SECONDS = 10
 CLIENT_RETRY = 60  # Seconds: so long qsub should wait for a pbs_server that moves.
 # pbs_sched exits if pbs_server stops in the middle of a cycle, and its own unit leaves it off.
 DROP_INS = "/etc/systemd/system/pbs_sched.service.d"
 DROP_IN = "'[Unit]' StartLimitIntervalSec=0 '[Service]' Restart=always RestartSec=2"
+RESTART_TRQAUTHD = "systemctl restart trqauthd"
 RESTART_PBS_SCHED = (
     f"mkdir -p {DROP_INS}; printf '%s\\n' {DROP_IN} > {DROP_INS}/hadelect.conf",
     "systemctl daemon-reload",
@@ -29,10 +40,12 @@ RESTART_PBS_SCHED = (
 
 class TorqueRecipe(Recipe):
     pool, example = "pbs", "pbs"
+    unit = "pbs_server"
 
-    def __init__(self) -> None:
-        super().__init__(installed("pbs_server"))
-        self._home = Path(os.environ.get("PBS_HOME") or HOME)
+    def __init__(self, spec: ControlleeSpec | None = None) -> None:
+        super().__init__(installed("pbs_server", spec), spec)
+        named = option_in(spec.argv, "d") if spec else ""
+        self._home = Path(named or self.environ.get("PBS_HOME") or HOME)
         try:
             self._servers = servers_in(self._home)
         except (OSError, ValueError):
@@ -66,39 +79,88 @@ PBS_SERVER_START_GRACE  = 120
                 text = f"Give {ip} a name on every machine, in DNS or /etc/hosts. It is NAME below."
                 steps.append(Step(text))
             hosts.insert(0, name or "NAME")
-            text = "Once, while pbs_server runs. Without this, no job starts:"
-            steps.append(Step(text, (f"qmgr -c 'set server managers += root@{hosts[0]}'",)))
-        config = self._home / "mom_priv/config"
+            steps.append(_as_manager(hosts[0]))
+        config = self._file("mom_priv/config")
         lines = " ".join(f"'$pbsserver {host}{self._port}'" for host in hosts)
         tell_mom = (
             f"sed -i '/^$pbsserver/d' {config}; printf '\\n%s' {lines} '' >> {config}",
             RELOAD_MOM,
         )
-        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._home}/torque.cfg"
+        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._file('torque.cfg')}"
         return [
             *steps,
             Step("On every compute node, let pbs_mom report to each head node:", tell_mom),
             Step("On every machine where users submit jobs, let qsub wait for a move:", (retry,)),
+            *self._server_name_of_heads(pool),
         ]
 
-    def stops(self, pool: Pool) -> list[Step]:
-        """server_name comes after the stop: clients with the new one may find no pbs_server yet."""
-        hosts, port = [entry.host for entry in pool.members], self._port
+    def hindrances(self, pool: Pool) -> list[Step]:
+        """Only the machine where pbs_server runs can be asked for its managers."""
+        steps = self._server_name_of_heads(pool)
+        if pool.address and (name := name_of(str(pool.address.interface.ip))):
+            ran = run_tool(
+                ["qstat", "-B", "-f", "-1", f"localhost{self._port}"], ANSWER_SECONDS, self.environ
+            )
+            settings = dict(re.findall(r"^\s+(\w+) = (.*)$", ran.output, re.MULTILINE))
+            steps += [_as_manager(name)] if settings and not may_start_jobs(name, settings) else []
+        return steps
+
+    def clients(self, pool: Pool) -> list[Step]:
+        text = "After the cut-over, tell the clients on every other machine where pbs_server is:"
+        return [Step(text, (self._name_servers(self._wanted_servers(pool)), RESTART_TRQAUTHD))]
+
+    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+        first = host_in(self._servers[0]) if self._servers else ""
+        addresses = resolve_within_limit([first]).get(first, frozenset())
+        moving = {str(pool.address.interface.ip)} if pool.address else set()
+        if addresses.isdisjoint(moving):
+            return []
+        text = "Name this machine in server_name, instead of the service address:"
+        return [Step(text, (self._name_servers([socket.gethostname()]),))]
+
+    def clients_without_pool(self, pool: Pool) -> list[Step]:
+        text = "Tell the clients on every other machine where pbs_server is:"
+        return [Step(text, (self._name_servers([socket.gethostname()]), RESTART_TRQAUTHD))]
+
+    def stop(self, pool: Pool) -> list[str]:
+        """After SIGTERM alone, pbs_server would go on as long as a job runs."""
+        return [f"qterm -t quick localhost{self._port}", *super().stop(pool)]
+
+    def takeover(self, pool: Pool) -> list[str]:
+        """The other daemons must read server_name again."""
+        starter = _starter()
+        restarts = RESTART_PBS_SCHED if starter == "pbs_sched" else ()
+        run_starter = (f"systemctl enable {starter}", f"systemctl restart {starter}")
+        return [*super().takeover(pool), RESTART_TRQAUTHD, *restarts, *run_starter]
+
+    def handback(self, pool: Pool) -> list[str]:
+        return [RESTART_TRQAUTHD, *super().handback(pool), f"systemctl restart {_starter()}"]
+
+    def _file(self, name: str) -> str:
+        return shlex.quote(str(self._home / name))
+
+    def _wanted_servers(self, pool: Pool) -> list[str]:
         if pool.address:
-            hosts = [name_of(str(pool.address.interface.ip)) or "NAME"]
-        names = ",".join(host + port for host in hosts)
-        (unit_off,) = unit_is_off("pbs_server")
-        stop = (f"if pgrep -x pbs_server; then qterm -t quick localhost{port}; fi", unit_off)
-        scheduler = starter_among(running_daemons()) or "pbs_sched"
-        restarts = RESTART_PBS_SCHED if scheduler == "pbs_sched" else ()
-        tell_clients = (f"echo {names} > {self._home / SERVER_NAME}", "systemctl restart trqauthd")
-        return [
-            Step("On every member, stop pbs_server; jobs run on:", stop),
-            Step(
-                "On every machine of the cluster, tell the clients where it will be:", tell_clients
-            ),
-            Step(
-                "On every member, run the daemon that starts jobs. It must read server_name again:",
-                (*restarts, f"systemctl enable {scheduler}; systemctl restart {scheduler}"),
-            ),
-        ]
+            return [name_of(str(pool.address.interface.ip)) or "NAME"]
+        return [entry.host for entry in pool.members]
+
+    def _name_servers(self, hosts: list[str]) -> str:
+        return f"echo {','.join(host + self._port for host in hosts)} > {self._file(SERVER_NAME)}"
+
+    def _server_name_of_heads(self, pool: Pool) -> list[Step]:
+        """Another name for the same address will do."""
+        wanted, named = self._wanted_servers(pool), list(map(host_in, self._servers))
+        found = resolve_within_limit([*wanted, *named])
+        if {found.get(host, host) for host in wanted} == {found.get(host, host) for host in named}:
+            return []
+        text = "On every head node, just before the next step, say where pbs_server will be:"
+        return [Step(text, (self._name_servers(wanted),))]
+
+
+def _as_manager(name: str) -> Step:
+    text = "Once, while pbs_server runs. Without this, no job starts:"
+    return Step(text, (f"qmgr -c 'set server managers += root@{name}'",))
+
+
+def _starter() -> str:
+    return starter_among(running_daemons()) or "pbs_sched"

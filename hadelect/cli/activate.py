@@ -1,0 +1,443 @@
+"""`hadelect activate` and `hadelect deactivate`. setup/cutover.py decides what they do."""
+
+import asyncio
+import contextlib
+import fcntl
+import json
+import os
+import secrets
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import asdict, dataclass, field
+
+import click
+
+from hadelect.cli.admin import STAYS_SECONDS, dry_run_option, send, wait_option
+from hadelect.cli.check import report_for
+from hadelect.cli.client import NoAnswer, ask_here, boottime
+from hadelect.cli.init import print_steps
+from hadelect.cli.options import Command, ConfigSource, config_options, format_option
+from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.replication import adopt_files
+from hadelect.cli.survey import ANSWER_SECONDS, take_survey
+from hadelect.cli.targets import check_socket, loaded, pool_to_change
+from hadelect.config.load import load
+from hadelect.core.pool_name import HADELECT
+from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
+from hadelect.runtime import activation
+from hadelect.runtime.activation import Activation, Stage
+from hadelect.runtime.admin import unfinished_restore
+from hadelect.runtime.admin.health import judge_pool
+from hadelect.runtime.config_checks import INIT_CHECKS
+from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.setup import steps
+from hadelect.setup.cutover import Act, Plan, Survey, WayBack, plan_activation, plan_deactivation
+from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
+
+
+@dataclass(slots=True)
+class Report:
+    """The fields are keys of the JSON."""
+
+    dry_run: bool
+    ok: bool = True
+    changed: bool = False
+    stage: str = ""  # A value of Stage: that of this member afterwards.
+    text: str = ""
+    steps: list[Step] = field(default_factory=list)
+
+
+def _require_none(changes: Sequence[Step]) -> None:
+    """Raises SetupError."""
+    if changes:
+        first = "the scheduler's own configuration must be changed first."
+        raise SetupError("\n".join([first, *_in_lines(changes)]))
+
+
+def _in_lines(changes: Sequence[Step]) -> Iterator[str]:
+    for step in changes:
+        yield step.text
+        yield from (f"    {line}" for line in step.commands)
+
+
+def shared_options(command: Command) -> Command:
+    for option in (
+        config_options,
+        format_option,
+        dry_run_option,
+        click.option(
+            "--unit",
+            metavar="NAME",
+            default="",
+            help="The scheduler's own systemd unit.  [default: the usual one]",
+        ),
+        click.option(
+            "--lost",
+            metavar="MEMBER",
+            multiple=True,
+            help="Go on without this machine, which is off; may be repeated.",
+        ),
+    ):
+        command = option(command)
+    return command
+
+
+@click.command()
+@click.option("--here", is_flag=True, help="Do not ask: the pool begins with this machine's state.")
+@click.option(
+    "--standby",
+    is_flag=True,
+    help="Only prepare this machine. A scheduler that runs here is stopped.",
+)
+@wait_option(180.0)
+@shared_options
+def activate(here: bool, standby: bool, wait: float, form: str, **given: object) -> None:
+    """Put the scheduler under hadelect. Run it on every machine of the pool, after `init`.
+
+    Where the scheduler does not run, this disables its own start and starts hadelect, which waits.
+    Where it runs, this is the cut-over: it stops the scheduler, makes its files the pool's state,
+    and has hadelect start it. If that fails, the old scheduler is started again. The cut-over is
+    refused until the other machines are prepared, so no order does harm. You may repeat it.
+
+    It never edits the scheduler's own files, but prints the lines that you must change.
+
+    Exit code: 0 done, 1 refused or failed, with the reason.
+    """
+    if here and standby:
+        raise click.UsageError("say --here or --standby, not both")
+    _carry_out(lambda machine: machine.activate(here=here, standby=standby, wait=wait), form, given)
+
+
+@click.command()
+@shared_options
+def deactivate(form: str, **given: object) -> None:
+    """Give the scheduler back to its own service. Run it on the leader, then on the others.
+
+    On the leader, every member first stores that it must not lead. Then hadelect stops there, and
+    the scheduler's own service starts on the same state. On the other machines, this only stops
+    hadelect. It never edits the scheduler's own files, but prints the lines that you must change.
+
+    Exit code: 0 done, 1 refused or failed, with the reason.
+    """
+    _carry_out(ThisMachine.deactivate, form, given)
+
+
+def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
+    """A connection that breaks must not leave the cluster without a scheduler."""
+    hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        machine = ThisMachine(**given)  # type: ignore[arg-type]  # click has checked them.
+        with machine.alone():
+            work(machine)
+    except SetupError as error:
+        raise Failure(str(error), Exit.REFUSED) from error
+    finally:
+        signal.signal(signal.SIGHUP, hangup)
+        signal.signal(signal.SIGTERM, terminate)
+    report = machine.report
+    if form == "json":
+        click.echo(json.dumps(asdict(report), indent=2))
+        return
+    for line in (
+        f"dry run, nothing was changed; afterwards: {report.text}"
+        if report.dry_run
+        else report.text
+    ).split("\n"):
+        print_line(line)
+    if report.steps:
+        print_line("Next, in this order:")
+    print_steps(report.steps)
+
+
+def _say(text: str) -> None:
+    with contextlib.suppress(OSError):  # The terminal may be gone.
+        print_line(text, err=True)
+
+
+class ThisMachine:
+    """Every method raises SetupError. In a dry run, each act is only named."""
+
+    def __init__(self, source: ConfigSource, lost: Sequence[str], unit: str, dry_run: bool) -> None:
+        self._source, self._lost = source, lost
+        self._pool = pool_to_change(source)
+        self._config = loaded(load, source.path, source.settings)
+        if self._config.controllee.external is not None:
+            raise SetupError(
+                "another manager runs this scheduler, so only you know its steps: follow"
+                " docs/admin/external.md"
+            )
+        self._own = OwnScheduler(self._config, unit, _say)
+        self._me = self._config.me.name
+        self.report = Report(dry_run)
+
+    @contextlib.contextmanager
+    def alone(self) -> Iterator[None]:
+        """Refuse to run beside another such command of this pool."""
+        directory = self._config.state_dir
+        with contextlib.ExitStack() as held:
+            try:
+                if not self.report.dry_run:
+                    directory.mkdir(mode=0o755, parents=True, exist_ok=True)
+                    if not os.access(directory, os.W_OK):
+                        raise SetupError(f"you may not write to {directory}; run this as root")
+                    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+                    held.callback(os.close, fd)
+                    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise SetupError("another activate or deactivate runs here; wait for it") from None
+            except OSError as error:
+                raise SetupError(f"{directory}: {error.strerror}; run this as root") from error
+            yield
+
+    # --- activate ---
+
+    def activate(self, *, here: bool, standby: bool, wait: float) -> None:
+        survey = self._survey()
+        if survey.me.stage is not Stage.ACTIVE:
+            self._require_good_configuration()
+        plan = plan_activation(survey, as_standby=standby, begins_here=here)
+        if survey.me.runs_own_scheduler:
+            self._own.require_means_to_stop()
+        elif survey.me.stage is not Stage.ACTIVE:
+            self._own.require_idle_unit()
+        if plan.doubt and not here and not self._consents(plan.doubt):
+            how = f"{plan.doubt}. To begin on this machine, run `{HADELECT} activate --here`"
+            if survey.me.runs_own_scheduler:
+                raise SetupError(how)
+            plan = Plan(Act.WAIT, how)
+        match plan.act:
+            case Act.CUT_OVER:
+                self._cut_over(survey, wait)
+            case Act.WAIT:
+                self._prepare(survey, Stage.WAITING)
+                note = plan.note or f"run `{HADELECT} activate` on the machine with the state"
+                self._end(
+                    Stage.WAITING, f"{self._me} is prepared, and starts no scheduler yet\n{note}"
+                )
+            case Act.JOIN | Act.NOTHING:
+                self._prepare(survey, Stage.ACTIVE)
+                self._release(survey if survey.me.runs_our_scheduler else None)
+                self._end(Stage.ACTIVE, f"{self._me} is active")
+
+    def _require_good_configuration(self) -> None:
+        check = report_for(self._source, checks=INIT_CHECKS)
+        if check.errors:
+            raise SetupError("\n".join([f"check config: {check.summary}", *check.findings()]))
+        for line in check.findings():
+            _say(line)
+        _require_none(self._own.recipe.hindrances(self._own.pool))
+
+    def _consents(self, doubt: str) -> bool:
+        if self.report.dry_run or sys.stdin is None or not sys.stdin.isatty():
+            return False
+        _say(f"{doubt}.")
+        return click.confirm("Begin on this machine?", err=True)
+
+    def _prepare(self, survey: Survey, stage: Stage) -> None:
+        """Take this machine from the scheduler's own service, and run hadelect in that stage."""
+        me, own = survey.me, self._own
+        if me.runs_own_scheduler:
+            self._run(own.stop())
+            self._do("wait until the scheduler has ended", own.wait_for_end)
+        if me.runs_own_scheduler or me.stage in {None, Stage.DEACTIVATED}:
+            self._run(own.takeover())
+        wanted = Activation(
+            stage, state_changed=own.state_changed() if stage is Stage.WAITING else 0
+        )
+        if me.stage is None:
+            self._do(f"store that this member is {stage.value}", lambda: self._store(wanted))
+            self._do("", own.wait_for_ports)
+        elif me.stage is not stage:
+            self._set(self._me, wanted)
+        elif stage is Stage.WAITING and not self.report.dry_run:
+            self._order(self._me, wanted)  # Somebody may have copied the state here.
+        self._run(own.start_hadelect())
+
+    def _cut_over(self, survey: Survey, wait: float) -> None:
+        try:
+            if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
+                self._run(self._own.start_hadelect())
+            else:
+                self._prepare(survey, Stage.WAITING)
+                if self._own.pool.replicates and self._own.state_changed():
+                    self._do("make this machine's files the pool's state", self._adopt)
+                self._set(self._me, Activation(Stage.CUTTING_OVER))
+            self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
+        except (SetupError, Failure, KeyboardInterrupt) as error:
+            because = str(error) or "it was interrupted"
+            raise SetupError(
+                f"the cut-over has failed: {because}\n{self._go_back(survey)}"
+            ) from error
+        self._set(self._me, Activation())
+        self._release(survey)
+        self._end(Stage.ACTIVE, f"the scheduler runs under hadelect on {self._me}")
+        self.report.steps = [
+            *steps.for_lost(sorted(survey.lost), "its own scheduler may start"),
+            *self._own.recipe.clients(self._own.pool),
+            steps.drill(),
+        ]
+
+    def _adopt(self) -> None:
+        reply = asyncio.run(adopt_files(self._source, "cut-over"))
+        if not reply.ok:
+            raise SetupError(reply.text)
+
+    def _wait_until_served(self, seconds: float) -> None:
+        until = boottime() + seconds
+        while isinstance(view := self._status(), NoAnswer) or view.leader != self._me:
+            if boottime() > until:
+                why = [view.why] if isinstance(view, NoAnswer) else judge_pool(view).faults
+                raise SetupError(
+                    "\n".join([f"{self._me} was not elected within {seconds:g} s", *why])
+                )
+            time.sleep(POLL_SECONDS)
+        trial = secrets.token_hex(8)
+        for step, length in (
+            (DrillRequest.IS_WELL, max(1.0, until - boottime())),
+            (DrillRequest.STAYS, STAYS_SECONDS),
+        ):
+            request = DrillRequest(id=trial, member=self._me, step=step, seconds=length)
+            reply = asyncio.run(send(self._pool, request, length + ANSWER_SECONDS))
+            if not reply.ok:
+                raise SetupError(reply.text)
+
+    def _go_back(self, survey: Survey) -> str:
+        """Undo a cut-over, and return what runs now. All other head nodes still wait."""
+        interrupts = [signal.signal(one, signal.SIG_IGN) for one in (signal.SIGINT, signal.SIGTERM)]
+        try:
+            self._stop_hadelect()
+            self._store(Activation(Stage.WAITING))
+            if not (survey.me.runs_own_scheduler or survey.stored is Stage.CUTTING_OVER):
+                return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
+            self._start_own_scheduler()
+        except SetupError as error:
+            return f"the old scheduler could not be put back: {error}"
+        finally:
+            for number, handler in zip((signal.SIGINT, signal.SIGTERM), interrupts, strict=True):
+                signal.signal(number, handler)
+        changes = self._own.recipe.hindrances_without_pool(self._own.pool)
+        lines = [
+            f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"
+        ]
+        if changes:
+            lines += ["until then, this machine's clients need one change.", *_in_lines(changes)]
+        return "\n".join(lines)
+
+    def _release(self, survey: Survey | None) -> None:
+        """Let the head nodes that wait take over from now on. `status` names one that is missed."""
+        for one in survey.heads if survey else ():
+            if one.stage is Stage.WAITING:
+                try:
+                    self._set(one.name, Activation())
+                except SetupError as error:
+                    _say(f"warning: {error}; run `{HADELECT} activate` on {one.name}")
+
+    # --- deactivate ---
+
+    def deactivate(self) -> None:
+        survey, own = self._survey(), self._own
+        way = plan_deactivation(survey)
+        if way is WayBack.LEAVE:
+            self._leave(survey)
+            return
+        if restore := unfinished_restore.read(self._config.state_dir):
+            raise SetupError(restore.advice)
+        _require_none(own.recipe.hindrances_without_pool(own.pool))
+        if way is WayBack.STOP_POOL:
+            self._deactivate_all(survey)
+        self._stop_hadelect()
+        self._start_own_scheduler()
+        text = f"the scheduler runs without hadelect on {self._me}"
+        if not (own.handback() or own.pid()):
+            text = f"the pool is stopped; start the scheduler only on {self._me}"
+        self._end(Stage.DEACTIVATED, text)
+        self.report.steps = [
+            *own.recipe.clients_without_pool(own.pool),
+            Step("On every other machine of the pool, stop hadelect:", (f"{HADELECT} deactivate",)),
+            *steps.for_lost(sorted(survey.lost), "hadelect may start a scheduler"),
+        ]
+
+    def _deactivate_all(self, survey: Survey) -> None:
+        """This member comes last, so its own stage proves that all others have stored theirs."""
+        answering = [one for one in (*survey.others, survey.me) if one.stage is not None]
+        with contextlib.ExitStack() as undo:
+            for one in answering:
+                if one.stage is not None and not one.home:
+                    undo.callback(self._try_to_set, one.name, Activation(one.stage))
+                self._set(one.name, Activation(Stage.DEACTIVATED, home=self._me))
+            undo.pop_all()
+
+    def _try_to_set(self, member: str, wanted: Activation) -> None:
+        with contextlib.suppress(SetupError):
+            self._set(member, wanted)
+
+    def _leave(self, survey: Survey) -> None:
+        """The scheduler's own start stays disabled, because its state may be on another machine."""
+        self._stop_hadelect()
+        text = f"hadelect is stopped on {self._me}"
+        if not survey.me.is_witness and not survey.me.runs_own_scheduler:
+            text += ". The scheduler's own start stays disabled here"
+        self._end(Stage.DEACTIVATED, text)
+
+    def _stop_hadelect(self) -> None:
+        self._run(self._own.stop_hadelect())
+        if not self.report.dry_run and check_socket(self._pool.control_socket) is None:
+            raise SetupError("hadelect still runs here, but not by its unit; stop it")
+
+    def _start_own_scheduler(self) -> None:
+        own = self._own
+        is_idle = not own.pid()
+        if (commands := own.handback()) and (is_idle or self.report.changed):
+            self._run(commands)
+            self._do("wait until the scheduler runs", own.wait_for_start)
+
+    # --- What both use ---
+
+    def _survey(self) -> Survey:
+        return take_survey(self._pool, self._config, self._own, self._lost)
+
+    def _status(self) -> NoAnswer | StatusReply:
+        found: NoAnswer | StatusReply = asyncio.run(ask_here(self._pool, StatusRequest()))
+        return found
+
+    def _run(self, commands: Iterable[str]) -> None:
+        for command in commands:
+            self.report.changed = True
+            if self.report.dry_run:
+                _say(f"would run: {command}")
+            else:
+                self._own.run([command])
+
+    def _do(self, what: str, act: Callable[[], None]) -> None:
+        if what:
+            _say(f"would {what}" if self.report.dry_run else f"+ {what}")
+        if not self.report.dry_run:
+            act()
+
+    def _store(self, wanted: Activation) -> None:
+        """Write the stage while no daemon runs here."""
+        try:
+            if not self.report.dry_run:
+                activation.write(self._config.state_dir, wanted)
+        except OSError as error:
+            raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
+
+    def _set(self, member: str, wanted: Activation) -> None:
+        self.report.changed = True
+        stage = wanted.stage.value.replace("_", " ")
+        self._do(f"store on {member} that it is {stage}", lambda: self._order(member, wanted))
+
+    def _order(self, member: str, wanted: Activation) -> None:
+        request = SetActivationRequest(member=member, activation=wanted.to_wire())
+        try:
+            reply = asyncio.run(send(self._pool, request))
+        except Failure as failure:
+            raise SetupError(failure.message) from failure
+        if not reply.ok:
+            raise SetupError(reply.text)
+
+    def _end(self, stage: Stage, text: str) -> None:
+        self.report.stage, self.report.text = stage.value, text

@@ -1,0 +1,88 @@
+"""Asks all machines of a pool what `activate` and `deactivate` must know before they act."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+
+from hadelect.cli.client import NoAnswer, ask_here, ask_member, credentials_of
+from hadelect.cli.output import Exit, Failure
+from hadelect.cli.targets import check_socket, meant
+from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
+from hadelect.config.values import address
+from hadelect.core.vocabulary import Arbitration
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
+from hadelect.runtime import activation
+from hadelect.runtime.activation import Stage
+from hadelect.runtime.admin.health import LEADER, RUNNING
+from hadelect.setup.cutover import Survey, Voter
+from hadelect.setup.own_scheduler import OwnScheduler
+
+ANSWER_SECONDS = 5.0
+
+
+def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequence[str]) -> Survey:
+    """Raises Failure."""
+    here, entries, answers = asyncio.run(_ask_all(pool, config.me))
+    stored = activation.read(config.state_dir)
+    me = replace(
+        _voter(config.me, here, is_witness=config.witness),
+        home=stored.home,
+        runs_own_scheduler=bool(own.pid()),
+        state_changed=0 if config.witness else own.state_changed(),
+    )
+    others = tuple(
+        _voter(entry, answer, is_witness=entries[entry])
+        for entry, answer in zip(entries, answers, strict=True)
+    )
+    has_run = stored.stage is not Stage.ACTIVE or (config.state_dir / RECORD_FILE).exists()
+    return Survey(
+        me,
+        others,
+        stored.stage if has_run else None,
+        replicates=own.pool.replicates,
+        needs_majority=config.arbitration == Arbitration.MAJORITY.value,
+        lost=frozenset(meant((config.me, *entries), name) for name in lost),
+    )
+
+
+async def _ask_all(
+    pool: PoolView, me: Address
+) -> tuple[StatusReply | NoAnswer, dict[Address, bool], list[StatusReply | NoAnswer]]:
+    """Return this member's answer, whether each other voter is a witness, and their answers.
+
+    The lists that the pool has agreed on count, if this member knows them.
+    """
+    here = await ask_here(pool, StatusRequest(), ANSWER_SECONDS)
+    problem = check_socket(pool.control_socket)
+    if problem and problem.exit_code is not Exit.NO_ANSWER:
+        raise Failure(f"{problem.text}; {problem.remedy}", Exit.REFUSED)
+    if isinstance(here, NoAnswer) and not problem:
+        raise Failure(f"hadelect runs here, but cannot be asked: {here.why}", Exit.REFUSED)
+    entries = {entry: entry in pool.witnesses for entry in pool.members + pool.witnesses}
+    if isinstance(here, StatusReply):
+        entries = {address(row.member): row.witness for row in here.members}
+    entries = {entry: is_witness for entry, is_witness in entries.items() if entry.name != me.name}
+    credentials = credentials_of(pool.tls)
+    calls = (ask_member(entry, credentials, StatusRequest(), ANSWER_SECONDS) for entry in entries)
+    return here, entries, await asyncio.gather(*calls)
+
+
+def _voter(entry: Address, answer: StatusReply | NoAnswer, *, is_witness: bool) -> Voter:
+    if isinstance(answer, NoAnswer):
+        return Voter(entry.name, is_witness, why_silent=answer.why)
+    if answer.answered_by != entry.name:
+        return Voter(entry.name, is_witness, why_silent=f"{answer.answered_by} answers there")
+    says = activation.from_wire(answer.activation)
+    row = next((row for row in answer.members if row.member == entry.name), MemberStatus())
+    return Voter(
+        entry.name,
+        is_witness,
+        says.stage,
+        home=says.home,
+        runs_own_scheduler=answer.activation.has_foreign_scheduler,
+        state_changed=says.state_changed,
+        leads=row.role == LEADER,
+        runs_our_scheduler=row.controllee.state == RUNNING,
+        version=tuple(int(part) for part in row.replica.version.split(".") if part.isdecimal()),
+        copy_problem=row.replica.problem,
+    )

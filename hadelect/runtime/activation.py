@@ -1,0 +1,156 @@
+"""Whether this member is active. `hadelect activate` and `hadelect deactivate` change that.
+
+`activate` makes every head node WAITING. The one with the state goes on to CUTTING_OVER. When its
+scheduler serves, all become ACTIVE. If it does not, that head node is WAITING again.
+
+1. The stage is in the file `activation.json` in HAD_STATE_DIR. A member without that file is
+   active, so a pool that is started with `systemctl` needs neither command.
+2. The daemon reads the file before it takes part in an election.
+3. A stage that forbids leading is in force before it is written. A stage that allows leading is
+   written before it is in force.
+"""
+
+import asyncio
+import json
+import os
+from enum import Enum
+from pathlib import Path
+
+from hadelect.config.errors import printable
+from hadelect.core.events import ActivationChanged
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.pool_name import HADELECT
+from hadelect.core.state import State
+from hadelect.pb import control_pb2 as pb
+from hadelect.runtime.driver import Driver
+from hadelect.runtime.threads import in_a_daemon_thread
+
+FILE = "activation.json"
+FORMAT = 1
+LONGEST_NAME = 300
+LATEST = 253_402_300_799  # The end of the year 9999.
+
+
+class Stage(Enum):
+    ACTIVE = "active"
+    WAITING = "waiting"  # It votes, but it does not lead before the cut-over has succeeded.
+    CUTTING_OVER = "cutting_over"  # Only this member leads. It may still go back.
+    DEACTIVATED = "deactivated"  # It neither leads nor votes.
+
+
+@frozen_struct
+class Activation:
+    stage: Stage = Stage.ACTIVE
+    # If it is deactivated, `home` is the only member that may start the scheduler's own unit.
+    home: str = ""
+    # If it waits, this is when its own files last changed, in seconds since 1970. 0 means none.
+    state_changed: int = 0
+
+    def event(self) -> ActivationChanged:
+        if self.stage is Stage.WAITING:
+            return ActivationChanged(
+                f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs."
+                " If the pool has a leader already, run that command on this member"
+            )
+        if self.stage is Stage.DEACTIVATED:
+            return ActivationChanged(
+                f"it is deactivated, and the scheduler belongs to {self.home} alone. Run"
+                f" `{HADELECT} deactivate` on each machine to finish that, or"
+                f" `{HADELECT} activate` on each to return",
+                is_deactivated=True,
+            )
+        return ActivationChanged("")
+
+    def to_wire(self) -> pb.Activation:
+        stage = f"STAGE_{self.stage.name}"
+        return pb.Activation(stage=stage, home=self.home, state_changed=self.state_changed)
+
+
+def from_wire(sent: pb.Activation) -> Activation:
+    """A member of an earlier release sends none, and is active. An unknown stage does not lead."""
+    stages = {pb.Activation.Stage.Value(f"STAGE_{stage.name}"): stage for stage in Stage}
+    return _checked(stages.get(sent.stage, Stage.WAITING), sent.home, sent.state_changed)
+
+
+def _checked(stage: Stage, home: str, state_changed: int) -> Activation:
+    return Activation(stage, printable(home[:LONGEST_NAME]), max(0, min(state_changed, LATEST)))
+
+
+def read(state_dir: Path) -> Activation:
+    """A file that cannot be understood keeps this member from leading."""
+    try:
+        stored = json.loads((state_dir / FILE).read_bytes())
+        if stored["format"] == FORMAT:
+            return _checked(
+                Stage(stored["stage"]), stored["home"] + "", stored["state_changed"] | 0
+            )
+    except FileNotFoundError:
+        return Activation()
+    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+        pass
+    return Activation(Stage.WAITING)
+
+
+def write(state_dir: Path, activation: Activation) -> None:
+    """It is on disk when this returns. Raises OSError."""
+    path = state_dir / FILE
+    if activation.stage is Stage.ACTIVE:
+        path.unlink(missing_ok=True)
+    else:
+        stored = {"format": FORMAT, "stage": activation.stage.value, "home": activation.home}
+        new = path.with_suffix(".new")
+        with new.open("w", encoding="ascii") as file:
+            json.dump(stored | {"state_changed": activation.state_changed}, file)
+            file.flush()
+            os.fsync(file.fileno())
+        new.replace(path)
+    directory = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
+
+
+class Activator:
+    """Keeps the stage of a running member. Must be created inside a running loop."""
+
+    def __init__(self, driver: Driver, state_dir: Path, found: Activation) -> None:
+        self._driver, self._state_dir = driver, state_dir
+        self.current = found
+        self._turn = asyncio.Lock()
+
+    def tell_core(self) -> None:
+        if self.current.stage is not Stage.ACTIVE:
+            self._driver.hear(self.current.event())
+
+    def to_wire(self, state: State) -> pb.Activation:
+        sent = self.current.to_wire()
+        sent.has_foreign_scheduler = bool(state.fitness.foreign)
+        return sent
+
+    async def change(self, request: pb.SetActivationRequest) -> pb.CommandReply:
+        async with self._turn:
+            refusal = await self._change(from_wire(request.activation))
+        return pb.CommandReply(ok=not refusal, text=refusal)
+
+    async def _change(self, wanted: Activation) -> str:
+        """Return why it was refused, or ""."""
+        me, before = self._driver.rules.me, self.current
+        if wanted.home and before.home not in {"", wanted.home}:
+            return f"{me} was deactivated in favour of {before.home}"
+        if wanted.event().because:
+            self._put_in_force(wanted)
+            if self._driver.state.leading and wanted.home != me:
+                self._put_in_force(before)
+                return f"{me} leads"
+        try:
+            await in_a_daemon_thread("activation", lambda: write(self._state_dir, wanted))
+        except OSError as error:
+            self._put_in_force(before)
+            return f"{self._state_dir / FILE} cannot be written on {me}: {error.strerror}"
+        self._put_in_force(wanted)
+        return ""
+
+    def _put_in_force(self, activation: Activation) -> None:
+        self.current = activation
+        self._driver.hear(activation.event())

@@ -1,0 +1,225 @@
+"""Decides what `activate` and `deactivate` do on this machine. Nothing here asks, waits or acts.
+
+No order of the commands gives two schedulers, or replaces a state without consent:
+
+1. A head node waits unless it has seen an active one. So nobody leads before the cut-over.
+2. The cut-over needs all other head nodes to wait, and none of them to run the scheduler.
+3. The others stop waiting only when the cut-over has succeeded. So its way back starts no second
+   scheduler.
+4. The scheduler's own unit starts again only on a member that all others have stored as the one.
+"""
+
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+
+from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.runtime.activation import Stage
+from hadelect.schedulers.recipe import SetupError
+
+LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stages may lead.
+
+
+@dataclass(frozen=True, slots=True)
+class Voter:
+    """A head node or a witness, as it describes itself."""
+
+    name: str
+    is_witness: bool = False
+    stage: Stage | None = None  # None means that its daemon does not answer.
+    why_silent: str = ""
+    home: str = ""  # This is the same as in Activation.
+    runs_own_scheduler: bool = False  # The scheduler runs there, and hadelect did not start it.
+    state_changed: int = 0  # When its own files last changed. 0 means that it has none.
+    leads: bool = False
+    runs_our_scheduler: bool = False
+    version: tuple[int, ...] = ()  # Of its copy of a replicated state.
+    copy_problem: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    me: Voter
+    others: tuple[Voter, ...]
+    stored: Stage | None  # This machine's disk says so. None means that hadelect never ran here.
+    replicates: bool
+    needs_majority: bool
+    lost: frozenset[str] = frozenset()  # The administrator says that these are off.
+
+    @property
+    def heads(self) -> list[Voter]:
+        """Return the other head nodes."""
+        return [one for one in self.others if not one.is_witness]
+
+    @property
+    def missing(self) -> list[Voter]:
+        return [one for one in self.others if one.stage is None and one.name not in self.lost]
+
+
+class Act(Enum):
+    NOTHING = "nothing"  # This member is active already.
+    WAIT = "wait"  # Start hadelect, which does not lead yet.
+    JOIN = "join"  # Start hadelect as an active member.
+    CUT_OVER = "cut_over"  # Make this machine's files the state, and run the scheduler here.
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    act: Act
+    note: str = ""  # If it waits, this says for what.
+    doubt: str = ""  # If this is set, the cut-over needs the administrator's consent.
+
+
+def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
+    """Raises SetupError."""
+    me = survey.me
+    _require_lost_to_be_silent(survey)
+    if me.runs_own_scheduler and not as_standby:
+        return _where_it_runs(survey)
+    if me.stage is Stage.ACTIVE:
+        return Plan(Act.NOTHING)
+    if me.is_witness or any(one.stage is Stage.ACTIVE for one in survey.heads):
+        return Plan(Act.JOIN)
+    if survey.stored is Stage.CUTTING_OVER and not as_standby:
+        return Plan(Act.CUT_OVER)
+    if survey.stored is Stage.ACTIVE and not (as_standby or begins_here):
+        raise SetupError(
+            "hadelect has run on this machine before, and no active head node answers. If that pool"
+            f" is only stopped, run `systemctl start {HAD_UNIT}` on all members. To prepare this"
+            " machine for a new cut-over, add --standby"
+        )
+    return _where_it_does_not_run(survey, as_standby=as_standby, begins_here=begins_here)
+
+
+def _where_it_runs(survey: Survey) -> Plan:
+    """Raises SetupError."""
+    me = survey.me
+    if me.is_witness:
+        raise SetupError(
+            "the scheduler runs on this machine, which is only a witness. Stop it, and copy its"
+            " state to a head node. If its state is of no value, add --standby"
+        )
+    if active := [one.name for one in (me, *survey.heads) if one.stage in LEADING]:
+        raise SetupError(
+            f"the scheduler runs here without hadelect, but hadelect is active on {active[0]}. If"
+            f" the pool has the right state, stop this scheduler with `{HADELECT} activate"
+            f" --standby`. Otherwise run `systemctl stop {HAD_UNIT}` on all head nodes, then"
+            f" `{HADELECT} activate --standby` on the others, and this command again"
+        )
+    if lacking := list(_not_prepared(survey)):
+        raise SetupError("\n".join(["the other machines are not prepared:", *lacking]))
+    rivals = [one for one in survey.heads if one.state_changed] if survey.replicates else []
+    return Plan(Act.CUT_OVER, doubt=_several_states([me, *rivals]) if rivals else "")
+
+
+def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
+    """Raises SetupError."""
+    me = survey.me
+    holders = [one for one in (me, *survey.heads) if one.state_changed]
+    lacking = list(_not_prepared(survey))
+    if running := [one.name for one in survey.heads if one.runs_own_scheduler]:
+        lacking = [f"the scheduler runs on {running[0]}: run `{HADELECT} activate` there"]
+    elif holders and me not in holders and not lacking:
+        names = " or ".join(one.name for one in holders)
+        lacking = [f"this machine has no state: run `{HADELECT} activate` on {names}"]
+    if begins_here and lacking:
+        raise SetupError("\n".join(["the pool cannot begin here:", *lacking]))
+    if lacking or as_standby:
+        return Plan(Act.WAIT, "\n".join(lacking))
+    if not holders:
+        doubt = "no head node runs the scheduler or has a state, so it would begin without jobs"
+    elif not survey.replicates:
+        doubt = "no head node runs the scheduler; it must not run on any other machine either"
+    else:
+        doubt = _several_states(holders) if len(holders) > 1 else ""
+    return Plan(Act.CUT_OVER, doubt=doubt)
+
+
+def _not_prepared(survey: Survey) -> Iterator[str]:
+    """Yield what the other machines lack for a cut-over on this one."""
+    for one in survey.others:
+        if one in survey.missing:
+            yield (
+                f"{one.name} does not answer ({one.why_silent}): run `{HADELECT} activate` there."
+                " If the scheduler runs there too, as a backup does, add --standby. If that"
+                f" machine is dead, add `--lost {one.name}` here"
+            )
+        elif one.stage is Stage.DEACTIVATED:
+            yield f"{one.name} is deactivated: run `{HADELECT} activate` there"
+        elif one.stage is Stage.CUTTING_OVER:
+            yield f"the cut-over on {one.name} is not finished: see `{HADELECT} activate` there"
+        elif one.runs_own_scheduler:
+            yield f"the scheduler runs on {one.name}: run `{HADELECT} activate --standby` there"
+    voters = 1 + len(survey.others)
+    if survey.needs_majority and 2 * len(survey.lost) >= voters:
+        yield f"without {', '.join(sorted(survey.lost))}, the pool has no majority"
+
+
+def _several_states(holders: Sequence[Voter]) -> str:
+    def changed(one: Voter) -> str:
+        return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(one.state_changed))
+
+    states = ", ".join(f"{one.name} (changed {changed(one)})" for one in holders)
+    return (
+        f"several machines have a state: {states}. This machine's state would replace the others,"
+        " which are kept as saved copies"
+    )
+
+
+def _require_lost_to_be_silent(survey: Survey) -> None:
+    for one in (survey.me, *survey.others):
+        if one.name in survey.lost and (one.stage is not None or one is survey.me):
+            raise SetupError(f"{one.name} is not lost, because it answers; leave that --lost out")
+
+
+# --- The way back ---
+
+
+class WayBack(Enum):
+    LEAVE = "leave"  # Only stop hadelect on this machine.
+    STOP_POOL = "stop_pool"  # Deactivate all members, then start the scheduler's own unit here.
+    FINISH = "finish"  # All members are deactivated. Start the scheduler's own unit here.
+
+
+def plan_deactivation(survey: Survey) -> WayBack:
+    """Raises SetupError."""
+    me = survey.me
+    _require_lost_to_be_silent(survey)
+    active = [one.name for one in survey.heads if one.stage in LEADING]
+    if me.home == me.name and not active:
+        return WayBack.FINISH
+    if survey.stored is None or any(one.home not in {"", me.name} for one in survey.others):
+        return WayBack.LEAVE
+    if not active and (me.is_witness or survey.stored not in LEADING):
+        return WayBack.LEAVE
+    if leaders := [one.name for one in survey.heads if one.leads]:
+        move = (
+            ""
+            if me.is_witness
+            else f", or first move it here with `{HADELECT} handover --to {me.name}`"
+        )
+        raise SetupError(f"the scheduler belongs to {leaders[0]}: run this command there{move}")
+    if me.is_witness or survey.stored not in LEADING:
+        raise SetupError(f"the pool is still active: run this command on {active[0]} first")
+    if me.stage is None:
+        raise SetupError(
+            f"hadelect must run here to stop the other members: run `systemctl start {HAD_UNIT}`"
+        )
+    if missing := survey.missing:
+        raise SetupError(
+            f"{missing[0].name} does not answer ({missing[0].why_silent}), and might start a second"
+            f" scheduler. Start hadelect there. If it is dead, add `--lost {missing[0].name}`"
+        )
+    if not me.runs_our_scheduler:
+        _require_newest_state(survey)
+    return WayBack.STOP_POOL
+
+
+def _require_newest_state(survey: Survey) -> None:
+    me = survey.me
+    newest = max((me, *survey.heads), key=lambda one: one.version)
+    if newest is not me:
+        raise SetupError(f"{newest.name} has a newer state: run this command there")
+    if me.copy_problem:
+        raise SetupError(f"the state on this machine cannot be used: {me.copy_problem}")

@@ -1,0 +1,185 @@
+"""The scheduler on this machine as its own service runs it, and hadelect's units beside it."""
+
+import contextlib
+import os
+import shlex
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.pool_name import HAD_UNIT, REPLICATION_UNIT
+from hadelect.runtime.foreign import find_foreign, scheduler_of
+from hadelect.schedulers.machine import listening_ports
+from hadelect.schedulers.recipe import Pool, Recipe, SetupError
+from hadelect.schedulers.table import recipe_for
+
+POLL_SECONDS = 0.2
+END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
+START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
+FLUSH = "sync -f /etc"  # What was disabled must stay so after a power cut.
+
+
+class OwnScheduler:
+    """Each method that returns commands only describes them. `run` runs them."""
+
+    def __init__(self, config: Config, unit: str, say: Callable[[str], None]) -> None:
+        """`unit` replaces the usual name of the scheduler's own unit. Raises SetupError."""
+        self._config, self._say = config, say
+        self._spec = scheduler_of(config)
+        self.pool = Pool(
+            config.members,
+            config.witnesses,
+            config.service_address,
+            config.state_paths,
+            config.replication is not None,
+            self._spec,
+        )
+        self.recipe = self._recipe()
+        self.recipe.unit = unit or self.recipe.unit
+
+    def _recipe(self) -> Recipe:
+        """A witness need not have the scheduler. If it has, its own unit must be off, too, unless
+        that serves another cluster.
+        """
+        if not self._config.witness:
+            return recipe_for(self._spec)
+        recipe = Recipe("", replace(self._spec, argv=()))
+        with contextlib.suppress(SetupError):
+            unit = recipe_for(self._spec).unit
+            is_other = unit and not self.pid() and _systemctl("is-active", unit)
+            recipe.unit = unit if unit and _systemctl("cat", unit) and not is_other else ""
+        return recipe
+
+    # --- Looking ---
+
+    def pid(self) -> int:
+        """Return the process of a scheduler that hadelect did not start, or 0."""
+        return find_foreign(self._spec, self.pool.state, supervisor=0)[1]
+
+    def state_changed(self) -> int:
+        """Return when a file of the state last changed, in seconds since 1970. 0 means none."""
+        return int(max(_times_in(self.pool.state), default=0))
+
+    def require_means_to_stop(self) -> None:
+        """Raises SetupError."""
+        unit = self.recipe.unit
+        if not self.recipe.stop(self.pool) or (unit and not _systemctl("is-active", unit)):
+            owner = f"the unit {unit} does not run it" if unit else "its unit is not known"
+            raise SetupError(
+                f"the scheduler runs here with pid {self.pid()}, but {owner}. Name its unit with"
+                " --unit. Or stop it yourself, keep it from starting again, and repeat this command"
+            )
+
+    def require_idle_unit(self) -> None:
+        """Refuse to stop a unit whose process is not known as this pool's. Raises SetupError."""
+        if (unit := self.recipe.unit) and _systemctl("is-active", unit):
+            raise SetupError(
+                f"the unit {unit} is active, but does not run the program and the configuration"
+                " that hadelect.conf names. Correct hadelect.conf, or stop that unit yourself"
+            )
+
+    # --- The commands ---
+
+    @property
+    def _units(self) -> list[str]:
+        return [str(HAD_UNIT), *[str(REPLICATION_UNIT)] * self.pool.replicates]
+
+    def stop(self) -> list[str]:
+        return self.recipe.stop(self.pool)
+
+    def takeover(self) -> list[str]:
+        return [*self.recipe.takeover(self.pool), FLUSH]
+
+    def handback(self) -> list[str]:
+        commands = self.recipe.handback(self.pool)
+        return [*commands, FLUSH] if commands else []
+
+    def start_hadelect(self) -> list[str]:
+        """Return nothing if the units run and are enabled."""
+        units = self._units
+        if all(_systemctl(verb, one) for one in units for verb in ("is-active", "is-enabled")):
+            return []
+        return [f"systemctl enable --now {shlex.join(reversed(units))}", FLUSH]
+
+    def stop_hadelect(self) -> list[str]:
+        """HAD stops first, because a leader needs its replication daemon for the last copy."""
+        on = (
+            one
+            for one in self._units
+            if _systemctl("is-active", one) or _systemctl("is-enabled", one)
+        )
+        commands = [f"systemctl disable --now {one}" for one in on]
+        return [*commands, FLUSH] if commands else []
+
+    # --- Acting ---
+
+    def run(self, commands: Iterable[str]) -> None:
+        """Ctrl-C does not reach a command, so that none is left half done. Raises SetupError."""
+        for command in commands:
+            self._say(f"+ {command}")
+            done = subprocess.run(
+                ("/bin/sh", "-ec", command),
+                env=self.recipe.environ,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                errors="replace",
+                start_new_session=True,
+                check=False,
+            )
+            if done.returncode != 0:
+                said = done.stdout.strip()[-2000:] or f"exit code {done.returncode}"
+                raise SetupError(f"`{command}` has failed:\n{said}")
+
+    def wait_for_end(self) -> None:
+        """Raises SetupError."""
+        if not _within(END_SECONDS, lambda: not self.pid()):
+            raise SetupError(f"the scheduler still runs with pid {self.pid()}; see its log")
+
+    def wait_for_ports(self) -> None:
+        """The scheduler's own failover may have had our ports. If it keeps them, HAD says so."""
+        copies = self._config.replication
+        ours = {self._config.me.port, *([copies.me.port] if copies else [])}
+        _within(
+            END_SECONDS if self.recipe.may_have_our_ports else 0,
+            lambda: not ours & listening_ports(),
+        )
+
+    def wait_for_start(self) -> None:
+        """Raises SetupError."""
+        if not _within(START_SECONDS, lambda: bool(self.pid())):
+            raise SetupError("the scheduler's own service has not started it; see its log")
+
+
+def _systemctl(verb: str, unit: str) -> bool:
+    """Return whether the answer is yes. Raises SetupError."""
+    try:
+        return (
+            subprocess.run(("systemctl", verb, unit), capture_output=True, check=False).returncode
+            == 0
+        )
+    except OSError as error:
+        raise SetupError(f"this command needs systemd (systemctl: {error.strerror})") from error
+
+
+def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
+    until = time.monotonic() + seconds
+    while not is_done():
+        if time.monotonic() >= until:
+            return False
+        time.sleep(POLL_SECONDS)
+    return True
+
+
+def _times_in(roots: Iterable[Path]) -> Iterator[float]:
+    """Yield when each file below these paths was changed. An empty file is no state."""
+    for root in roots:
+        below = (Path(place, name) for place, _, names in os.walk(root) for name in names)
+        for path in below if root.is_dir() else [root]:
+            with contextlib.suppress(OSError):
+                if (found := path.lstat()).st_size:
+                    yield max(1, found.st_mtime)
