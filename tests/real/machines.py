@@ -173,7 +173,7 @@ class Machine:
 
     def command(self, script: str) -> list[str]:
         assert self.init, f"{self} is off"
-        enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-r", "-w")
+        enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w")
         return [*enter, "env", "-i", *ENVIRONMENT, "bash", "-ec", script]
 
     def tried(self, script: str, given: str = "") -> subprocess.CompletedProcess[str]:

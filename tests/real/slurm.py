@@ -36,6 +36,7 @@ SlurmctldLogFile=/var/log/slurm/slurmctld.log
 ReturnToService=2
 Include pool.conf
 """
+ONE_CONTROLLER = OLD_CONF.replace("SlurmctldHost=cm2\n", "").replace(SHARED_STATE, STATE)
 
 
 class Cluster(Batch):

@@ -11,11 +11,10 @@ import pytest
 from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.manual import all_ok
-from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
+from tests.real.slurm import NAMES, ONE_CONTROLLER, Cluster
 from tests.real.slurm_faults import INIT
 from tests.real.watch import LOOK_SECONDS, repeated
 
-ONE_CONTROLLER = OLD_CONF.replace("SlurmctldHost=cm2\n", "").replace(SHARED_STATE, STATE)
 FILES = "find /etc /var/lib/hadelect -xdev -printf '%p %T@\\n' 2>/dev/null | sort"
 
 
