@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
+from pathlib import Path
 
 import click
 
@@ -24,9 +25,9 @@ from hadelect.cli.replication import adopt_files
 from hadelect.cli.survey import ANSWER_SECONDS, take_survey
 from hadelect.cli.targets import check_socket, loaded, pool_to_change
 from hadelect.config.load import load
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.pool_name import HADELECT, SUFFIX
 from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
-from hadelect.runtime import activation
+from hadelect.runtime import activation, refused_start
 from hadelect.runtime.activation import Activation, Stage
 from hadelect.runtime.admin import unfinished_restore
 from hadelect.runtime.admin.health import judge_pool
@@ -176,20 +177,17 @@ class ThisMachine:
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """Refuse to run beside another such command of this pool."""
-        directory = self._config.state_dir
+        path = Path(f"/run/hadelect{SUFFIX}-activate.lock")
         with contextlib.ExitStack() as held:
             try:
                 if not self.report.dry_run:
-                    directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-                    if not os.access(directory, os.W_OK):
-                        raise SetupError(f"you may not write to {directory}; run this as root")
-                    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+                    fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
                     held.callback(os.close, fd)
                     fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise SetupError("another activate or deactivate runs here; wait for it") from None
             except OSError as error:
-                raise SetupError(f"{directory}: {error.strerror}; run this as root") from error
+                raise SetupError(f"{path}: {error.strerror}; run this as root") from error
             yield
 
     # --- activate ---
@@ -254,12 +252,19 @@ class ThisMachine:
             self._set(self._me, wanted)
         elif stage is Stage.WAITING and not self.report.dry_run:
             self._order(self._me, wanted)  # Somebody may have copied the state here.
-        self._run(own.start_hadelect())
+        self._start_hadelect()
+
+    def _start_hadelect(self) -> None:
+        try:
+            self._run(self._own.start_hadelect())
+        except SetupError as error:
+            causes = refused_start.problems(self._config.state_dir)
+            raise SetupError("\n".join([str(error), *causes])) from error
 
     def _cut_over(self, survey: Survey, wait: float) -> None:
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
-                self._run(self._own.start_hadelect())
+                self._start_hadelect()
             else:
                 self._prepare(survey, Stage.WAITING)
                 if self._own.pool.replicates and self._own.state_changed():
@@ -319,9 +324,7 @@ class ThisMachine:
             for number, handler in zip((signal.SIGINT, signal.SIGTERM), interrupts, strict=True):
                 signal.signal(number, handler)
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
-        lines = [
-            f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"
-        ]
+        lines = [f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"]
         if changes:
             lines += ["until then, this machine's clients need one change.", *_in_lines(changes)]
         return "\n".join(lines)
@@ -421,6 +424,7 @@ class ThisMachine:
         """Write the stage while no daemon runs here."""
         try:
             if not self.report.dry_run:
+                self._config.state_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
                 activation.write(self._config.state_dir, wanted)
         except OSError as error:
             raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
