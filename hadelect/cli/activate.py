@@ -21,11 +21,11 @@ from hadelect.cli.client import NoAnswer, ask_here, boottime
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import Command, ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.cli.replication import adopt_files
+from hadelect.cli.replication import adoption_at_start
 from hadelect.cli.survey import ANSWER_SECONDS, take_survey
 from hadelect.cli.targets import check_socket, loaded, pool_to_change
 from hadelect.config.load import load
-from hadelect.core.pool_name import HADELECT, SUFFIX
+from hadelect.core.pool_name import HAD_UNIT, HADELECT, SUFFIX
 from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
 from hadelect.runtime import activation, refused_start
 from hadelect.runtime.activation import Activation, Stage
@@ -235,7 +235,11 @@ class ThisMachine:
         return click.confirm("Begin on this machine?", err=True)
 
     def _prepare(self, survey: Survey, stage: Stage) -> None:
-        """Take this machine from the scheduler's own service, and run hadelect in that stage."""
+        self._take_over(survey, stage)
+        self._start_hadelect()
+
+    def _take_over(self, survey: Survey, stage: Stage) -> None:
+        """Take this machine from the scheduler's own service, and store that stage."""
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
             self._run(own.stop())
@@ -252,7 +256,6 @@ class ThisMachine:
             self._set(self._me, wanted)
         elif stage is Stage.WAITING and not self.report.dry_run:
             self._order(self._me, wanted)  # Somebody may have copied the state here.
-        self._start_hadelect()
 
     def _start_hadelect(self) -> None:
         try:
@@ -266,9 +269,8 @@ class ThisMachine:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
                 self._start_hadelect()
             else:
-                self._prepare(survey, Stage.WAITING)
-                if self._own.pool.replicates and self._own.state_changed():
-                    self._do("make this machine's files the pool's state", self._adopt)
+                self._take_over(survey, Stage.WAITING)
+                self._start_on_own_files()
                 self._set(self._me, Activation(Stage.CUTTING_OVER))
             self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
         except (SetupError, Failure, KeyboardInterrupt) as error:
@@ -285,8 +287,23 @@ class ThisMachine:
             steps.drill(),
         ]
 
+    def _start_on_own_files(self) -> None:
+        own, order = self._own, self._config.state_dir / activation.ADOPT_AT_START
+        if not (own.pool.replicates and own.state_changed()):
+            self._start_hadelect()
+            return
+        self._run(own.stop_replication())
+        try:
+            self._do("", order.touch)
+            self._start_hadelect()
+            self._do("make this machine's files the pool's state", self._adopt)
+        except OSError as error:
+            raise SetupError(f"{order}: {error.strerror}") from error
+        finally:
+            self._do("", lambda: order.unlink(missing_ok=True))
+
     def _adopt(self) -> None:
-        reply = asyncio.run(adopt_files(self._source, "cut-over"))
+        reply = asyncio.run(adoption_at_start(self._source))
         if not reply.ok:
             raise SetupError(reply.text)
 
@@ -301,13 +318,13 @@ class ThisMachine:
             time.sleep(POLL_SECONDS)
         trial = secrets.token_hex(8)
         for step, length in (
-            (DrillRequest.IS_WELL, max(1.0, until - boottime())),
+            (DrillRequest.IS_WELL, max(1, round(until - boottime()))),
             (DrillRequest.STAYS, STAYS_SECONDS),
         ):
             request = DrillRequest(id=trial, member=self._me, step=step, seconds=length)
             reply = asyncio.run(send(self._pool, request, length + ANSWER_SECONDS))
             if not reply.ok:
-                raise SetupError(reply.text)
+                raise SetupError(f"{reply.text}; `journalctl -u {HAD_UNIT}` says more")
 
     def _go_back(self, survey: Survey) -> str:
         """Undo a cut-over, and return what runs now. All other head nodes still wait."""
@@ -326,7 +343,10 @@ class ThisMachine:
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
         lines = [f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"]
         if changes:
-            lines += ["until then, this machine's clients need one change.", *_in_lines(changes)]
+            lines += [
+                "until then, commands on this machine work only with the old configuration.",
+                *_in_lines(changes),
+            ]
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:

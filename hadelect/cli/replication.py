@@ -189,13 +189,14 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
     For a restored backup, a move to another disk, and a pool's first start. What they replace is
     saved. The scheduler must not run.
     """
-    return await adopt_files(source, reason)
-
-
-async def adopt_files(source: ConfigSource, reason: str) -> pb.OrderReply:
-    """Raises Failure."""
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(reason=reason))
+
+
+async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
+    """Return the result of the adoption that `activate` has ordered. Raises Failure."""
+    await _daemon_has_started(source)
+    return await _send(source, pb.AdoptRequest(at_start=True))
 
 
 ACCEPTANCES = {

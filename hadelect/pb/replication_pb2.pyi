@@ -422,12 +422,14 @@ class RestoreRequest(_message.Message):
     def __init__(self, version: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., after_stop: _Optional[bool] = ...) -> None: ...
 
 class AdoptRequest(_message.Message):
-    __slots__ = ("reason", "operator")
+    __slots__ = ("reason", "operator", "at_start")
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    AT_START_FIELD_NUMBER: _ClassVar[int]
     reason: str
     operator: str
-    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+    at_start: bool
+    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ..., at_start: _Optional[bool] = ...) -> None: ...
 
 class SaveRequest(_message.Message):
     __slots__ = ("operator",)

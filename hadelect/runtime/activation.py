@@ -26,6 +26,9 @@ from hadelect.runtime.driver import Driver
 from hadelect.runtime.threads import in_a_daemon_thread
 
 FILE = "activation.json"
+# If this empty file exists, the replication daemon adopts the live files before it does anything
+# else. A later order could come after it has replaced them by a copy from an earlier attempt.
+ADOPT_AT_START = "replication.adopt"
 FORMAT = 1
 LONGEST_NAME = 300
 LATEST = 253_402_300_799  # The end of the year 9999.

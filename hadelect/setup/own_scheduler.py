@@ -104,6 +104,10 @@ class OwnScheduler:
             return []
         return [f"systemctl enable --now {shlex.join(reversed(units))}", FLUSH]
 
+    def stop_replication(self) -> list[str]:
+        unit = str(REPLICATION_UNIT)
+        return [f"systemctl stop {unit}"] if _systemctl("is-active", unit) else []
+
     def stop_hadelect(self) -> list[str]:
         """HAD stops first, because a leader needs its replication daemon for the last copy."""
         on = (

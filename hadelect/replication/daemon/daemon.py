@@ -447,6 +447,7 @@ class Daemon:
             self.comparison,
         )
         self.driver.boot(world, found)
+        self.state_service.adopt_if_ordered()
         self.note(f"hadelect {__version__}, replication of {self._roots()}")
         for warning in self.config.warnings:
             self.note(warning, warning=True)

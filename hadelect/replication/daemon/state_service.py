@@ -26,6 +26,7 @@ from hadelect.replication.network.transfer import Downloads, next_batch
 from hadelect.replication.network.wire import weight
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import KeptVersion, Store
+from hadelect.runtime.activation import ADOPT_AT_START
 from hadelect.runtime.admin import unfinished_restore
 from hadelect.runtime.admin.unfinished_restore import restore_command
 from hadelect.runtime.net.wire import put_replica, put_version
@@ -260,6 +261,7 @@ class StateService(StateServicer):
     def __init__(
         self, driver: Driver, view: StateView, sources: StateSources, log: Callable[[str], None]
     ) -> None:
+        self._first_adoption: asyncio.Task[pb.OrderReply] | None = None
         self._driver = driver
         self._view = view
         self._store = sources.store
@@ -338,8 +340,20 @@ class StateService(StateServicer):
                 while self._local.controllee_may_run and not self._local.update.stopped:  # noqa: ASYNC110 - LocalHad has no event for it.
                     await asyncio.sleep(TOLD_POLL_SECONDS)
 
+    def adopt_if_ordered(self) -> None:
+        """Call this when the policy has just booted. The order counts for one start."""
+        try:
+            (self._state_dir / ADOPT_AT_START).unlink()
+        except OSError:
+            return
+        self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
+
     async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
+        if request.at_start and self._first_adoption is None:
+            return pb.OrderReply(ok=False, text="the replication daemon was restarted meanwhile")
+        if request.at_start and self._first_adoption is not None:
+            return await asyncio.shield(self._first_adoption)
         if not request.reason.strip():
             return pb.OrderReply(ok=False, text="say --reason why")
         return await self._restore(None, reason(request.reason, request.operator))
