@@ -1,0 +1,23 @@
+---
+# The .deb or .rpm on the machine that runs Ansible. If this is empty, hadelect must be installed already.
+hadelect_package: ""
+
+# These are options of `hadelect init`. You must set the first one.
+hadelect_scheduler: ""
+hadelect_address: ""
+hadelect_pool_name: ""
+hadelect_init_options: []
+
+# The head node where the scheduler runs today. It also keeps the key of the pool's authority.
+hadelect_first_head: "{{ groups.hadelect_heads[0] }}"
+# Begin with the state of that head node, even if another one has a state too, or none has one.
+hadelect_begin_on_first_head: false
+# Stop a scheduler that runs on another machine of the pool, such as Slurm's backup controller.
+hadelect_stop_other_schedulers: false
+
+# If this is false, the role stops where slurm.conf must change, and shows the lines.
+hadelect_edit_slurm_conf: false
+hadelect_slurm_conf: /etc/slurm/slurm.conf
+
+# How many seconds the pool may take to become healthy after a step.
+hadelect_wait_seconds: 180
