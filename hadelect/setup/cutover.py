@@ -120,6 +120,9 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
     lacking = list(_not_prepared(survey))
     if running := [one.name for one in survey.heads if one.runs_own_scheduler]:
         lacking = [f"the scheduler runs on {running[0]}: run `{HADELECT} activate` there"]
+    elif survey.missing and not begins_here:  # --lost is no advice here.
+        names = ", ".join(one.name for one in survey.missing)
+        lacking = [f"run `{HADELECT} activate` on {names}, last where the scheduler runs"]
     elif holders and me not in holders and not lacking:
         names = " or ".join(one.name for one in holders)
         lacking = [f"this machine has no state: run `{HADELECT} activate` on {names}"]
