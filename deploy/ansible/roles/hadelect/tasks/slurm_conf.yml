@@ -13,10 +13,13 @@
     hadelect_lines: "{{ (hadelect_old_slurm_conf.content | b64decode).splitlines() }}"
     hadelect_replaced: '(?i)\s*(SlurmctldHost|SlurmctldAddr|(Control|Backup)(Machine|Controller|Addr)|MessageTimeout(?=\s*=\s*[12]?\d\b))\s*='
     hadelect_kept: "{{ hadelect_lines | reject('match', hadelect_replaced) | list }}"
-    hadelect_timeout: "{{ [] if hadelect_kept | select('match', '(?i) *MessageTimeout') | list else ['MessageTimeout=30'] }}"
   ansible.builtin.copy:
     content: |
-      {% for line in [hadelect_line] + hadelect_timeout + hadelect_kept %}
+      {{ hadelect_line }}
+      {% if not hadelect_kept | select('match', '(?i) *MessageTimeout') | list %}
+      MessageTimeout=30
+      {% endif %}
+      {% for line in hadelect_kept %}
       {{ line }}
       {% endfor %}
     dest: "{{ hadelect_slurm_conf }}"
