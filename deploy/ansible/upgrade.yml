@@ -1,7 +1,6 @@
 ---
 - name: Install the package everywhere, which restarts nothing
   hosts: hadelect_heads:hadelect_witnesses
-  become: true
   any_errors_fatal: true
   tasks:
     - name: Install the package
@@ -19,7 +18,6 @@
 
 - name: Restart one member at a time, and the leader last
   hosts: hadelect_followers:hadelect_leader
-  become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
