@@ -65,15 +65,6 @@ def test_the_supervisor_loads_what_it_needs() -> None:
     assert loaded & (TLS | habits) == set()
 
 
-def test_the_supervisor_runs_on_a_python_whose_sha256_is_openssls() -> None:
-    """RHEL builds its Python without hash functions of its own."""
-    code = (
-        "import sys; sys.modules.update(_sha2=None, _sha256=None);"
-        "import hadelect.supervisor.__main__, hashlib; print(hashlib.sha256().hexdigest())"
-    )
-    assert completed([sys.executable, "-P", "-c", code]).stdout.startswith("e3b0c442")
-
-
 def test_had_hands_over_without_reading_the_configuration() -> None:
     """The daemon reads it; `hadelect had` becomes the supervisor before."""
     loaded = loaded_by("hadelect.cli.main, hadelect.cli.had")

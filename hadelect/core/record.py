@@ -1,6 +1,5 @@
 """The flight record of a member, and the codec that writes the core's values as JSON."""
 
-import hashlib
 import json
 import types
 import typing
@@ -10,6 +9,7 @@ from functools import cache
 from typing import Any, assert_never
 
 from hadelect.core import member, pool_name
+from hadelect.core.blake2 import short_digest
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
@@ -306,7 +306,7 @@ def digest(effects: tuple[Effect, ...]) -> str:
     encode = codec_of(Effect).encode
     plain = [encode(effect) for effect in effects]
     text = json.dumps(plain, separators=(",", ":"))
-    return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
+    return short_digest(text.encode())
 
 
 @frozen_struct
