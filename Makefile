@@ -12,7 +12,7 @@ SEEDS ?= 1000
 SOAK ?= 3600
 PYTEST ?=
 BENCH ?=
-RPM_PYTHON ?= 3.11
+RPM_PYTHON ?= 3.12
 TORQUE ?=
 export HADELECT_TORQUE = $(abspath $(TORQUE))
 ROOT ?= /var/cache/hadelect-tests/debian13
@@ -29,7 +29,7 @@ MORE := btrfs-progs faketime rsync xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
-MACHINES := debootstrap gdb rpm systemd-container
+MACHINES := debootstrap gdb lintian rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
 .PHONY: install dev deb rpm demo test prepare-tests test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
@@ -49,11 +49,12 @@ $(VENV)/developed: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) '.[dev]' --no-compile  # Most of it is never imported.
 	touch $(VENV)/installed $@
 
-# dist/hadelect_*.deb, for the Debian or Ubuntu release of this machine.
+# dist/hadelect_*.deb, for the release of this machine: Debian 12 or 13, or Ubuntu 24.04 or 26.04.
+# ANY_RELEASE=1 tries another release. DEBFULLNAME and DEBEMAIL name the maintainer.
 deb:
 	scripts/package/deb dist
 
-# dist/hadelect-*.rpm, for RHEL, Alma and Rocky 9 with their python3.11, or with RPM_PYTHON=3.12.
+# dist/hadelect-*.rpm, for RHEL, Alma and Rocky 9 with their python3.12, or with RPM_PYTHON=3.11.
 rpm:
 	scripts/package/rpm dist $(RPM_PYTHON)
 

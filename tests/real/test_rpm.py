@@ -20,11 +20,14 @@ rpm --install --nodeps /run/hadelect-*.rpm
 rpm --verify --nodeps hadelect
 hadelect init --scheduler '/bin/sleep 9876' --members 127.0.0.1,10.77.0.2 --witness 10.77.0.3
 hadelect demo --for 5
+rm -r /usr/lib/hadelect/current/lib/python*/site-packages/click
 rpm --upgrade --nodeps --force /run/hadelect-*.rpm
 hadelect certs
 hadelect --pool-name b init --scheduler '/bin/sleep 9877' --members 127.0.0.1,10.77.0.2 | grep had@b
 test -e /usr/lib/systemd/system/hadelect-had@.service
 test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect-had.service
+test -e /usr/lib/firewalld/services/hadelect.xml -a -e /usr/share/zsh/site-functions/_hadelect
+rpm --query --configfiles hadelect | grep needrestart
 rpm --erase hadelect
 test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadelect.conf
 """

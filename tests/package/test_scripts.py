@@ -1,0 +1,120 @@
+"""The package's scripts, with their paths moved below a test's directory.
+
+tests/real/test_package.py runs the real package, with dpkg and systemd.
+"""
+
+import re
+import shutil
+import subprocess
+import xml.etree.ElementTree as ET
+from pathlib import Path
+
+import pytest
+
+from hadelect.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
+from tests.processes import ROOT, completed
+
+SCRIPTS = ROOT / "scripts/package"
+MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
+NO_RECORDS = {"replication/", "replication/aside/*/why.json"}  # These rows include saved copies.
+
+
+def ran(root: Path, script: str, action: str) -> str:
+    """Return what the script prints. It sees no systemd and no process."""
+    text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / script).read_text()).replace("@VERSION@", "0.4.0")
+    done = completed(["sh", "-c", text, script, action])
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def write(root: Path, name: str, text: str = "") -> None:
+    (root / name).parent.mkdir(parents=True, exist_ok=True)
+    (root / name).write_text(text)
+
+
+def installed(root: Path, content: str) -> str:
+    shutil.rmtree(root / "usr/lib/hadelect/packaged", ignore_errors=True)
+    write(root, "usr/lib/hadelect/packaged/code", content)
+    return ran(root, "postinst", "configure")
+
+
+def test_the_same_version_with_other_files_replaces_the_build(tmp_path: Path) -> None:
+    """Only the build before it stays, however often the package is installed."""
+    for content in ("first", "second", "third", "fourth"):
+        installed(tmp_path, content)
+        assert (tmp_path / "usr/lib/hadelect/current/code").read_text() == content
+    kept = tmp_path.glob("usr/lib/hadelect/builds/*/code")
+    assert {path.read_text() for path in kept} == {"third", "fourth"}
+
+
+@pytest.mark.parametrize(
+    ("command", "is_from_git"),
+    [
+        ("/usr/bin/hadelect had", False),
+        ("/usr/bin/nice /bin/hadelect had", False),
+        ("/usr/local/bin/hadelect had", True),
+        ("/opt/clone/.venv/bin/hadelect had", True),
+    ],
+)
+def test_only_a_unit_of_another_installation_is_to_be_deleted(
+    tmp_path: Path, command: str, is_from_git: bool
+) -> None:
+    """An edited copy of the package's own unit may stay."""
+    write(tmp_path, "etc/systemd/system/hadelect-had@.service", f"ExecStart={command}\n")
+    assert ("    rm " in installed(tmp_path, "")) == is_from_git
+
+
+@pytest.mark.parametrize("state", ["var/lib/hadelect", "var/lib/hadelect-pools/queue"])
+def test_purging_keeps_and_names_whatever_may_be_a_copy(tmp_path: Path, state: str) -> None:
+    copies = {
+        *("replication/aside/7.42/jobs", "replication.old/aside/3.1/jobs", "lost-jobs/4403.sh"),
+        *("drill.tar", "drill.tar.old", "my backup.tgz", "history.tar"),
+    }
+    for name in (*copies, "election.record", "flight/00000001.jsonl.gz", "replication/packs/1"):
+        write(tmp_path / state, name)
+    printed = ran(tmp_path, "postrm", "purge")
+    left = (path for path in (tmp_path / state).rglob("*") if path.is_file())
+    assert {str(path.relative_to(tmp_path / state)) for path in left} == copies
+    for name in ("replication/aside", "drill.tar", "my backup.tgz"):
+        assert f"    {tmp_path / state / name}\n" in printed
+
+
+def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> None:
+    """A new record needs its name in postrm, or a later installation would find it."""
+    page = (ROOT / "docs/reference/compatibility.md").read_text()
+    names = set(re.findall(r"^\| `([a-z][^`]*)`", page, re.MULTILINE)) - NO_RECORDS
+    assert "election.record" in names
+    for name in names:
+        write(tmp_path / "var/lib/hadelect", name)
+    ran(tmp_path, "postrm", "purge")
+    assert list((tmp_path / "var/lib").rglob("*")) == []
+
+
+def checked(home: Path, release: str, any_release: str = "") -> subprocess.CompletedProcess[str]:
+    name, _, number = release.partition(" ")
+    version = f'VERSION_ID="{number}"' if number else ""
+    write(home, "os-release", f'PRETTY_NAME="{release}"\nID={name}\n{version}\n')
+    command = [str(SCRIPTS / "check-release"), str(home / "os-release")]
+    return completed(command, ANY_RELEASE=any_release)
+
+
+@pytest.mark.parametrize("release", ["debian 12", "debian 13", "ubuntu 24.04", "ubuntu 26.04"])
+def test_make_deb_says_for_which_release_it_builds(tmp_path: Path, release: str) -> None:
+    done = checked(tmp_path, release)
+    assert (done.returncode, release in done.stdout) == (0, True)
+
+
+@pytest.mark.parametrize("release", ["debian 11", "debian", "ubuntu 22.04", "rocky 9.6"])
+def test_make_deb_refuses_other_releases_unless_told_to_try(tmp_path: Path, release: str) -> None:
+    done = checked(tmp_path, release)
+    assert (done.returncode, release in done.stderr, "Debian 12" in done.stderr) == (1, True, True)
+    assert checked(tmp_path, release, any_release="1").returncode == 0
+
+
+def test_the_firewalld_services_have_the_default_ports() -> None:
+    def ports(service: str) -> set[tuple[str, int]]:
+        found = ET.parse(ROOT / f"deploy/firewalld/{service}.xml").findall("port")
+        return {(port.attrib["protocol"], int(port.attrib["port"])) for port in found}
+
+    assert ports("hadelect") == {("tcp", HAD_PORT), ("udp", HAD_PORT), ("tcp", REPLICATION_PORT)}
+    assert ports("hadelect-http") == {("tcp", HTTP_PORT)}
