@@ -14,15 +14,20 @@ from tests.real.machines import run
 CHECKOUT = Path(__file__).parents[2]
 SHIPPED = ("hadelect", "deploy", "scripts", "docs", "*.md", "LICENSE", "Makefile", "pyproject.toml")
 
-# The root file system is never written. This has the host's network, for pip; no service starts.
-BUILD = """
+# The root file system is never written. This has the host's network, and starts no service.
+IN_A_COPY = """
 cd "$1"
 mount -t overlay overlay -o "lowerdir=$2,upperdir=upper,workdir=work" root
 mount -t proc proc root/proc
 cp /etc/hosts /etc/resolv.conf root/etc/
 echo "hosts: files dns" > root/etc/nsswitch.conf
 shift 2
-chroot root env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@" make -C /source deb
+chroot root env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@"
+"""
+DOWNLOAD = """
+apt-get update -qq
+apt-get install -y -qq --no-install-recommends --download-only "$@"
+mkdir /downloaded; mv /var/cache/apt/archives/*.deb /downloaded
 """
 
 
@@ -60,6 +65,26 @@ def released(root: Path, commit: str) -> Path:
     return package
 
 
+def downloaded(root: Path, *names: str) -> Path:
+    """Return a directory with these Debian packages, and with all that `root` lacks for them."""
+    made = hashlib.sha256((root / ".made").read_bytes()).hexdigest()[:8]
+    kept = root.parent / "-".join(("debian", made, *names))
+    with (root.parent / "packages.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not kept.exists():
+            with tempfile.TemporaryDirectory(dir=root.parent) as home:
+                _run_in_a_copy(root, Path(home), "sh", "-ec", DOWNLOAD, "-", *names)
+                shutil.move(Path(home, "upper/downloaded"), kept)
+    return kept
+
+
+def _run_in_a_copy(root: Path, home: Path, *command: str) -> None:
+    """What the command writes is in `home`/upper afterwards."""
+    for name in ("upper", "work", "root"):
+        (home / name).mkdir(exist_ok=True)
+    run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_A_COPY, "-", home, root, *command)
+
+
 def _build(root: Path, names: list[str], noted: str, into: Path, checkout: Path = CHECKOUT) -> None:
     with tempfile.TemporaryDirectory(dir=root.parent) as directory:
         home = Path(directory)
@@ -68,11 +93,9 @@ def _build(root: Path, names: list[str], noted: str, into: Path, checkout: Path 
             (source / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(checkout / name, source / name)
         (source / "hadelect/built_from").write_text(noted)
-        for name in ("work", "root"):
-            (home / name).mkdir()
         pip = [f"{name}={os.environ[name]}" for name in ("PIP_INDEX_URL",) if name in os.environ]
         if authorities := os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile:
             shutil.copy(authorities, home / "upper/authorities.pem")
             pip.append("PIP_CERT=/authorities.pem")
-        run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", BUILD, "-", home, root, *pip)
+        _run_in_a_copy(root, home, *pip, "make", "-C", "/source", "deb")
         shutil.move(source / "dist", into)

@@ -1,0 +1,181 @@
+"""The Debian package on one machine: what lintian, apt, needrestart and firewalld make of it."""
+
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.real import manual, packages
+from tests.real.machines import Machine, Site, run
+
+# An error of lintian that names a file of a bundled library, and not one of hadelect itself.
+OF_A_LIBRARY = re.compile(r"\[usr/lib/hadelect/packaged/lib/[^/]+/site-packages/(?!hadelect)")
+UNITS = "hadelect-had hadelect-replication"
+DAEMONS = "pgrep -f 'hadelect[.](supervisor|replication)'"
+SCHEDULER = "pgrep -fx '/bin/sleep 9876'"
+STATE_DIR = "/var/lib/hadelect"
+CONF = """
+HAD_LIST = cm1:51450
+REPLICATION_LIST = cm1:41450
+HAD_ALLOW_INSECURE = true
+HAD_USE_REPLICATION = true
+REPLICATION_KEY_FILE = /etc/hadelect/replication.key
+STATE_FILE = /var/lib/queue
+HAD_ADVERTISE =
+HAD_CONTROLLEE = QUEUE
+QUEUE = /bin/sleep
+QUEUE_ARGS = 9876
+"""
+
+
+@pytest.fixture(scope="module")
+def site(root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    site = Site(tmp_path_factory.mktemp("package"), root, ("cm1",))
+    with site.running():
+        (machine,) = site.machines
+        manual.install([machine], package)
+        machine.write("/etc/hadelect/hadelect.conf", CONF)
+        machine.sh("umask 077; openssl rand -hex 32 > /etc/hadelect/replication.key")
+        machine.sh("mkdir /var/lib/queue; echo one job > /var/lib/queue/jobs")
+        start(machine)
+        yield site
+
+
+def start(machine: Machine) -> None:
+    machine.sh(f"systemctl enable --now {UNITS}")
+    machine.wait_for(SCHEDULER)
+
+
+def install_from_debian(site: Site, name: str) -> None:
+    shutil.copytree(packages.downloaded(site.root, name), site.shared / name)
+    site.machines[0].sh(f"DEBIAN_FRONTEND=noninteractive apt-get install -y /shared/{name}/*.deb")
+
+
+def test_lintian_finds_errors_only_in_bundled_libraries(package: Path) -> None:
+    options = ("--allow-root", "--fail-on", "none", "--tag-display-limit", "0")
+    errors = re.findall("^E: .*", run("lintian", *options, package), re.MULTILINE)
+    assert errors, "the libraries are not stripped, so lintian cannot have looked"
+    assert [error for error in errors if not OF_A_LIBRARY.search(error)] == []
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "cd lib/python3*/site-packages/click; rm -r __pycache__; echo 'exit(70)' > __init__.py",
+        # This is what the package of the same version for Debian 12 leaves on Debian 13.
+        "ln -sf /usr/bin/python3.11 bin/python",
+    ],
+    ids=["a-damaged-file", "another-python"],
+)
+def test_installing_again_repairs_and_restarts_nothing(site: Site, damage: str) -> None:
+    (machine,) = site.machines
+    before = machine.sh(f"{DAEMONS}; {SCHEDULER}")
+    machine.sh(f"cd /usr/lib/hadelect/current; {damage}")
+    machine.sh("hadelect --version", code=70)
+    again = manual.typed("upgrade.md", "apt-get install --reinstall ./hadelect_*.deb")
+    printed = machine.sh(f"cd /shared; {again}")
+    assert not machine.sh("hadelect --version > /dev/null; dpkg --verify hadelect")
+    assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before
+    steps = re.findall("^    (systemctl .*)", printed, re.MULTILINE)
+    assert steps == manual.restart().splitlines()
+    machine.sh("\n".join(steps))
+    machine.wait_for(SCHEDULER)
+    builds = machine.sh(f"{DAEMONS} -a | grep -o '/usr/lib/hadelect/builds/[^/]*' | sort -u")
+    assert builds == machine.sh("readlink /usr/lib/hadelect/current")
+
+
+def test_needrestart_lists_the_units_and_restarts_none(site: Site) -> None:
+    """A library is replaced as by an update. Without our file, needrestart does restart them."""
+    (machine,) = site.machines
+    install_from_debian(site, "needrestart")
+    before = machine.sh(DAEMONS).split()
+    machine.sh("z=$(realpath /usr/lib/*/libz.so.1); cp $z $z.new; mv $z.new $z")
+    printed = machine.sh("needrestart -l -r a")
+    assert all(f"{unit}.service" in printed for unit in UNITS.split())
+    assert machine.sh(DAEMONS).split() == before
+    ours = "/etc/needrestart/conf.d/hadelect.conf"
+    machine.sh(f"mv {ours} /root/; needrestart -l -r a; mv /root/hadelect.conf {ours}")
+    machine.wait_for(SCHEDULER)
+    assert not set(machine.sh(DAEMONS).split()) & set(before)
+
+
+def test_firewalld_opens_the_ports(site: Site) -> None:
+    (machine,) = site.machines
+    install_from_debian(site, "firewalld")
+    machine.sh("systemctl start firewalld")
+    machine.sh("firewall-cmd --permanent --add-service=hadelect --add-service=hadelect-http")
+    machine.sh("firewall-cmd --reload")
+    opened = set(re.findall(r"(tcp|udp) dport (\d+) .*accept", machine.sh("nft list ruleset")))
+    assert opened >= {("tcp", "51450"), ("udp", "51450"), ("tcp", "41450"), ("tcp", "9460")}
+    machine.sh("systemctl disable --now firewalld")
+
+
+def test_the_package_stays_while_a_member_may_not_be_stopped(site: Site) -> None:
+    (machine,) = site.machines
+    before = machine.sh(DAEMONS)
+    machine.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n")
+    machine.sh("chmod +x /usr/sbin/policy-rc.d")
+    printed = machine.sh("apt-get remove -y hadelect", code=100)
+    machine.sh("rm /usr/sbin/policy-rc.d")
+    assert all(pid in printed for pid in before.split())
+    assert machine.sh(DAEMONS) == before
+    machine.sh("hadelect --version; systemctl is-enabled hadelect-had")
+
+
+def test_a_had_under_another_name_keeps_the_package_and_its_replication_daemon(site: Site) -> None:
+    (machine,) = site.machines
+    machine.sh("systemctl stop hadelect-had")
+    machine.sh("systemd-run --unit=site --property=KillMode=mixed hadelect had")
+    machine.wait_for(SCHEDULER)
+    before = machine.sh(DAEMONS)
+    assert "the package stays" in machine.sh("apt-get remove -y hadelect", code=100)
+    assert machine.sh(DAEMONS) == before
+    machine.sh("systemctl stop site")
+    start(machine)
+
+
+def test_removing_stops_a_member_whose_units_were_edited(site: Site) -> None:
+    """HAD's unit starts a script of the site, and the other unit only has another setting."""
+    (machine,) = site.machines
+    machine.write("/usr/local/sbin/site-had", "#!/bin/sh\nexec hadelect had\n")
+    machine.sh("chmod +x /usr/local/sbin/site-had")
+    edits = {
+        "hadelect-had": "s|^ExecStart=.*|ExecStart=/usr/local/sbin/site-had|",
+        "hadelect-replication": "s|^Nice=.*|Nice=7|",
+    }
+    for unit, edit in edits.items():
+        edited = f"sed '{edit}' /usr/lib/systemd/system/{unit}.service"
+        machine.sh(f"{edited} | systemctl edit --full --stdin {unit}")
+    machine.sh(manual.restart())
+    machine.wait_for(SCHEDULER)
+    machine.sh("systemctl enable --now hadelect-monitor.timer")
+    machine.sh("apt-get remove -y hadelect")
+    machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)
+    assert not machine.sh("find /etc/systemd/system -type l -name 'hadelect*'")
+    machine.sh("test ! -e /usr/lib/hadelect")
+    journal = machine.sh("journalctl -o cat _PID=1 | grep '^Stopp.* hadelect-.*service' | tail -4")
+    had, replication = UNITS.split()
+    assert re.findall(r"hadelect-\w+", journal) == [had, had, replication, replication]
+
+
+def test_an_edited_unit_is_not_taken_for_an_installation_from_git(
+    site: Site, package: Path
+) -> None:
+    (printed,) = manual.install(site.machines, package)
+    assert "    rm " not in printed
+    start(site.machines[0])
+
+
+def test_purging_keeps_every_copy_and_none_of_the_records(site: Site) -> None:
+    (machine,) = site.machines
+    copies = ["drill.tar", "drill.tar.old", "lost-jobs/4403.sh", "replication/aside/7.42/jobs"]
+    for name in copies:
+        machine.write(f"{STATE_DIR}/{name}", "one job")
+    machine.sh("hadelect monitor", code=None)
+    printed = machine.sh(manual.typed("install.md", "apt-get purge hadelect") + " -y")
+    assert sorted(machine.sh(f"find {STATE_DIR} ! -type d -printf '%P\\n'").split()) == copies
+    assert f"{STATE_DIR}/drill.tar" in printed
+    machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)
+    machine.sh("test -s /var/lib/queue/jobs -a ! -e /etc/needrestart/conf.d/hadelect.conf")
