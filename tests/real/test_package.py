@@ -179,3 +179,25 @@ def test_purging_keeps_every_copy_and_none_of_the_records(site: Site) -> None:
     assert f"{STATE_DIR}/drill.tar" in printed
     machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)
     machine.sh("test -s /var/lib/queue/jobs -a ! -e /etc/needrestart/conf.d/hadelect.conf")
+
+
+def test_removing_stops_a_pool_with_a_name_and_leaves_one_from_git(
+    site: Site, package: Path
+) -> None:
+    (machine,) = site.machines
+    manual.install([machine], package)
+    machine.sh("cp -aH /usr/lib/hadelect/current /opt/clone")
+    command = "/opt/clone/bin/python -P -m hadelect.cli.main"
+    unit = machine.sh(
+        f"sed 's|/usr/bin/hadelect|{command}|' /usr/lib/systemd/system/*-had@.service"
+    )
+    machine.write("/etc/systemd/system/hadelect-had@git.service", unit)
+    for name, port in (("queue", 51451), ("git", 51452)):
+        conf = f"HAD_LIST = cm1:{port}\nHAD_ALLOW_INSECURE = true\nHAD_ADVERTISE =\n"
+        scheduler = f"HAD_CONTROLLEE = QUEUE\nQUEUE = /bin/sleep\nQUEUE_ARGS = {port}\n"
+        machine.write(f"/etc/hadelect/pools/{name}/hadelect.conf", conf + scheduler)
+        machine.sh(f"systemctl enable --now hadelect-had@{name}")
+    machine.sh("systemctl enable --now hadelect-monitor@queue.timer; apt-get remove -y hadelect")
+    assert machine.sh(f"{DAEMONS} -a | cut -d' ' -f2 | sort -u") == "/opt/clone/bin/python\n"
+    enabled = machine.sh("find /etc/systemd/system -type l -name 'hadelect*' -printf %f")
+    assert enabled == "hadelect-had@git.service"
