@@ -106,6 +106,8 @@ class Negotiator(Batch):
         (first, second), login = self.heads, self.login
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
+        ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
+        second.sh(manual.typed("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
         others = {second.full_name: second, "login": login}
         steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
         lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = ", step)]
