@@ -214,7 +214,11 @@ def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
 
     `alone`: this member has no peers. In that case a key that only gRPC refuses is a warning.
     """
-    pair = read(tls)
+    return try_pair(read(tls), host, alone=alone)
+
+
+def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
+    """Do what `read_and_try` does, with a content that is in no file yet. Raises TlsError."""
     expires_at = _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)
     warnings = (*pair.warnings, doubt) if doubt else pair.warnings
