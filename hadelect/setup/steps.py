@@ -1,5 +1,7 @@
 """What the administrator does after `hadelect init`, in order."""
 
+import shlex
+
 from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
@@ -51,12 +53,20 @@ def _end_replication() -> Step:
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
-    lines = [f"cd {layout.parcel_of('').parent}"]
+    lines = [shlex.join(("cd", str(layout.parcel_of("").parent)))]
     for host in hosts:
-        name, there = layout.parcel_of(host).name, f"[{host}]" if ":" in host else host
-        install = f"ssh {host} '{command} {name} && rm {name}'"
-        lines.append(f"scp {name} {there}: && {install} && rm {name}")
+        name = shlex.quote(layout.parcel_of(host).name)
+        there = shlex.quote(f"[{host}]:" if ":" in host else f"{host}:")
+        install = shlex.join(("ssh", host, f"{command} {name} && rm {name}"))
+        lines.append(f"scp {name} {there} && {install} && rm {name}")
     return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
+
+
+def back_up(layout: Layout) -> Step:
+    return Step(
+        f"Back up {layout.authority_key} to a secret place outside this machine. Only this"
+        " machine has that key. Without it, you cannot renew a certificate or add a member."
+    )
 
 
 def stop(running: Running) -> list[Step]:
