@@ -127,6 +127,20 @@ def test_torque_knows_a_service_address_by_its_name(machine: Machine, home, monk
     assert any("It is NAME" in step["text"] for step in report["steps"]) == (not name)
 
 
+def test_torques_home_is_one_word_in_commands(machine: Machine, home: Path, monkeypatch):
+    odd = home / "R&D;it's"
+    odd.symlink_to(home)
+    monkeypatch.setenv("PBS_HOME", str(odd))
+    printed = commands(machine.report("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2"))
+    assert load(machine.conf).controllee.argv[-1] == str(odd)
+    (home / "mom_priv").mkdir()
+    (home / "mom_priv/config").touch()
+    writing = [command for command in printed if "R&D" in command]
+    subprocess.run(["sh", "-ec", "\n".join(writing)], check=True, cwd=home)
+    assert len(writing) == 3
+    assert "CLIENTRETRY" in (home / "torque.cfg").read_text()
+
+
 def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: Path):
     settings = settings_in("HAD_CONTROLLEE = PBS\nPBS = /usr/share/hadelect/pbs/pbs-server\n", home)
     assert recipe_in(settings).example == "pbs"

@@ -1,6 +1,7 @@
 """How `hadelect init` sets up pbs_server."""
 
 import os
+import shlex
 from pathlib import Path
 
 from hadelect.schedulers.recipe import (
@@ -50,11 +51,15 @@ HAD_SCHEDULER   = torque
 # No --ha: hadelect starts only one pbs_server.
 HAD_CONTROLLEE  = PBS_SERVER
 PBS_SERVER      = {self.program}
-PBS_SERVER_ARGS = -D -d {self._home}
+PBS_SERVER_ARGS = -D -d {self._quoted("")}
 # If `qterm` has failed, pbs_server refuses jobs for this long, and is then killed.
 PBS_SERVER_STOP_TIMEOUT = 15
 PBS_SERVER_START_GRACE  = 120
 {guard_lines(guard)}"""
+
+    def _quoted(self, name: str | Path) -> str:
+        """Return this path below PBS_HOME as one word of a command."""
+        return shlex.quote(str(self._home / name))
 
     def preparations(self, pool: Pool) -> list[Step]:
         """These steps do no harm while the old pbs_server runs."""
@@ -68,13 +73,13 @@ PBS_SERVER_START_GRACE  = 120
             hosts.insert(0, name or "NAME")
             text = "Once, while pbs_server runs. Without this, no job starts:"
             steps.append(Step(text, (f"qmgr -c 'set server managers += root@{hosts[0]}'",)))
-        config = self._home / "mom_priv/config"
+        config = self._quoted("mom_priv/config")
         lines = " ".join(f"'$pbsserver {host}{self._port}'" for host in hosts)
         tell_mom = (
             f"sed -i '/^$pbsserver/d' {config}; printf '\\n%s' {lines} '' >> {config}",
             RELOAD_MOM,
         )
-        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._home}/torque.cfg"
+        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._quoted('torque.cfg')}"
         return [
             *steps,
             Step("On every compute node, let pbs_mom report to each head node:", tell_mom),
@@ -91,7 +96,7 @@ PBS_SERVER_START_GRACE  = 120
         stop = (f"if pgrep -x pbs_server; then qterm -t quick localhost{port}; fi", unit_off)
         scheduler = starter_among(running_daemons()) or "pbs_sched"
         restarts = RESTART_PBS_SCHED if scheduler == "pbs_sched" else ()
-        tell_clients = (f"echo {names} > {self._home / SERVER_NAME}", "systemctl restart trqauthd")
+        tell_clients = (f"echo {names} > {self._quoted(SERVER_NAME)}", "systemctl restart trqauthd")
         return [
             Step("On every member, stop pbs_server; jobs run on:", stop),
             Step(
