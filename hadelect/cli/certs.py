@@ -10,12 +10,13 @@ import struct
 import sys
 import time
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import click
 
 from hadelect.cli.admin import RELOAD_SECONDS, operator
+from hadelect.cli.census import Census, Machine
 from hadelect.cli.client import require_no_other_pool, send_here
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
@@ -23,7 +24,8 @@ from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.pool_option import follow_file
 from hadelect.cli.replication import SOCKET
 from hadelect.cli.status import console, table_of
-from hadelect.cli.targets import check_socket, pool_of
+from hadelect.cli.targets import check_socket, own_entry_of, pool_of
+from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
@@ -31,10 +33,23 @@ from hadelect.core import pool_name
 from hadelect.core.pool_name import HADELECT
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.runtime.net.tls import DAY, WARNED
-from hadelect.schedulers.recipe import SetupError
-from hadelect.setup.certificates import DAYS, Authority, certificates_in, is_of_client, names_of
+from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.setup.certificates import (
+    DAYS,
+    Authority,
+    Certificate,
+    Identity,
+    certificate_if_any,
+    certificates_at,
+    certificates_in,
+    is_for,
+    is_of_client,
+    is_signed_by,
+    names_of,
+    plain_name,
+)
 from hadelect.setup.conf import replication_list
-from hadelect.setup.files import File, content_of, write_all
+from hadelect.setup.files import File, content_of, finish_writing, write_all
 from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
 from hadelect.setup.parcel import Parcel, Purpose, read_parcel
@@ -46,6 +61,12 @@ days_option = click.option(
 )
 key_option = click.option(
     "--ca-key", metavar="FILE", help="The authority's key.  [default: where `init` has put it]"
+)
+old_format_option = click.option(
+    "--old-format",
+    is_flag=True,
+    help="Write files that release 0.3.0 reads, but that mail may damage."
+    "  [default: if a member says that it runs such a release]",
 )
 
 
@@ -73,7 +94,11 @@ class Site:
                 f"the authority's key is not here ({path}): run this where the first"
                 f" `{HADELECT} init` ran, or name the key with --ca-key"
             )
-        return Authority.of(_needed(self.tls.ca), key)
+        certificates_at(self.tls.ca)  # This error has the name of the file.
+        try:
+            return Authority.of(content_of(self.tls.ca) or b"", key)
+        except SetupError as error:
+            raise SetupError(f"{path}: {error}") from error
 
     def require_key_of_its_own(self, key_file: str | None) -> None:
         """Refuse to replace a file that holds the authority's key. Raises SetupError."""
@@ -91,9 +116,11 @@ class Site:
         except (OSError, ValueError) as error:
             raise SetupError(f"{self.layout.conf} cannot be read ({error})") from error
 
-    def voter(self, host: str) -> Address | None:
-        voters = self.pool.members + self.pool.witnesses
-        return next((entry for entry in voters if entry.host.lower() == host.lower()), None)
+    @property
+    def home(self) -> Path:
+        """Return the directory for the switch of `write_all`."""
+        usual = self.layout.conf.parent
+        return usual if os.access(usual, os.W_OK) else self.tls.key.parent
 
     def hosts_of(self, entry: Address) -> list[str]:
         """Its replication daemon may have another name."""
@@ -115,57 +142,99 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
         raise Failure(str(error), Exit.REFUSED) from error
 
 
-def _needed(path: Path) -> bytes:
-    content = content_of(path)
-    if content is None:
-        raise SetupError(f"{path} does not exist; `{HADELECT} check config` says more")
-    return content
-
-
 # --- list ---
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The fields are keys of the JSON."""
+    """The fields are keys of the JSON. Only a row of the kind IN_USE can have null in it."""
 
     kind: str
     names: list[str]
-    ends: str
-    days_left: int
+    ends: str | None
+    days_left: int | None
     file: str
+    daemon: str = ""  # HOST:PORT, where the certificate was asked for.
+    state: str = ""  # One of the keys of ADVICE, or CURRENT.
+
+
+IN_USE, CURRENT = "in use", "current"
+UNKNOWN, FOREIGN, NOT_INSTALLED, NOT_LOADED = "unknown", "foreign", "not_installed", "not_loaded"
+ADVICE = {
+    UNKNOWN: "does not answer with TLS, so its certificate is unknown",
+    FOREIGN: "uses a certificate that no authority in this machine's HAD_TLS_CA has signed",
+    NOT_INSTALLED: "does not use the last certificate that was issued for it; run"
+    " `{hadelect} certs install FILE` there",
+    NOT_LOADED: "does not use the certificate in this machine's file; reload that daemon",
+}
 
 
 @certs.command("list")
 @format_option
 @config_options
 def list_(source: ConfigSource, form: str) -> None:
-    """Show when they end: this machine's, the authority's, and all that were issued here.
+    """Show when they end: this machine's, the authority's, those issued here, and those in use.
 
-    Exit code: 0, or 1 if this machine's own or the authority's ends within two weeks.
+    It asks each daemon of the pool which certificate it uses. That of a daemon which does not
+    answer is "unknown".
+
+    Exit code: 0, or 1 if this machine's own, the authority's or one in use ends within two weeks.
     """
     with site_of(source) as site:
-        rows = [*_rows("this machine", site.tls.cert), *_rows("authority", site.tls.ca)]
-        ends_soon = any(row.days_left < WARNED // DAY for row in rows)
-        for path in sorted(site.layout.issued.glob("*.pem")):
-            rows += _rows("issued", path)
+        own = [*_rows("this machine", site.tls.cert), *_rows("authority", site.tls.ca)]
+        issued = [row for path in site.layout.records() for row in _rows("issued", path)]
+        in_use = list(_rows_in_use(site))
+    rows = [*own, *issued, *in_use]
     if form == "json":
         click.echo(json.dumps([asdict(row) for row in rows], indent=2))
     else:
         console().print(table_of([_cells(row) for row in rows]))
-    sys.exit(Exit.DEGRADED if ends_soon else Exit.OK)
+        for row in in_use:
+            if advice := ADVICE.get(row.state):
+                print_line(f"{row.daemon} {advice.format(hadelect=HADELECT)}")
+    days = [row.days_left for row in (*own, *in_use) if row.days_left is not None]
+    sys.exit(Exit.DEGRADED if min(days) < WARNED // DAY else Exit.OK)
 
 
-def _rows(kind: str, path: Path) -> Iterator[Row]:
-    for cert in certificates_in(_needed(path)):
-        end = cert.not_valid_after_utc
-        left = int((end.timestamp() - time.time()) // DAY)
-        yield Row(kind, names_of(cert), f"{end:%Y-%m-%dT%H:%M:%SZ}", left, str(path))
+def _rows(kind: str, path: Path) -> list[Row]:
+    return [_row(kind, cert, str(path)) for cert in certificates_at(path)]
+
+
+def _row(kind: str, cert: Certificate, file: str = "") -> Row:
+    end = cert.not_valid_after_utc
+    left = int((end.timestamp() - time.time()) // DAY)
+    return Row(kind, names_of(cert), f"{end:%Y-%m-%dT%H:%M:%SZ}", left, file)
+
+
+def _rows_in_use(site: Site) -> Iterator[Row]:
+    census = Census(site.pool, site.layout)
+    for machine in census.machines:
+        for daemon, cert in census.in_use(machine).items():
+            if cert is None:
+                yield Row(IN_USE, [daemon.host], None, None, "", daemon.name, UNKNOWN)
+            else:
+                state = _state_of(cert, machine, site)
+                yield replace(_row(IN_USE, cert), daemon=daemon.name, state=state)
+
+
+def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
+    own = certificates_at(site.tls.cert)
+    if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
+        return FOREIGN
+    if plain_name(machine.host) == names_of(own[0])[0] and cert != own[0]:
+        return NOT_LOADED
+    last = machine.issued or cert
+    is_newer = cert.not_valid_before_utc > last.not_valid_before_utc  # It was made elsewhere.
+    return CURRENT if cert == last or is_newer else NOT_INSTALLED
 
 
 def _cells(row: Row) -> dict[str, str]:
-    names, day = " ".join(row.names), row.ends.partition("T")[0]
-    return {"CERTIFICATE": row.kind, "FOR": names, "ENDS": day, "DAYS": str(row.days_left)}
+    return {
+        "CERTIFICATE": row.kind,
+        "FOR": printable(row.daemon or " ".join(row.names)),
+        "ENDS": row.ends.partition("T")[0] if row.ends else UNKNOWN,
+        "DAYS": "" if row.days_left is None else str(row.days_left),
+    }
 
 
 # --- issue, renew, install ---
@@ -177,9 +246,17 @@ def _cells(row: Row) -> dict[str, str]:
 @click.option("--client", is_flag=True, help="It only asks: status, leader, check pool.")
 @days_option
 @key_option
+@old_format_option
 @config_options
-def issue(  # noqa: PLR0913, PLR0917 - One parameter per option.
-    source: ConfigSource, host: str, witness: bool, client: bool, days: int, ca_key: str | None
+def issue(  # noqa: PLR0913 - One parameter per option.
+    source: ConfigSource,
+    host: str,
+    *,
+    witness: bool,
+    client: bool,
+    days: int,
+    ca_key: str | None,
+    old_format: bool,
 ) -> None:
     """Write the file for a new or reinstalled member, or a client, to carry to HOST.
 
@@ -188,16 +265,20 @@ def issue(  # noqa: PLR0913, PLR0917 - One parameter per option.
     if witness and client:
         raise click.UsageError("say --witness or --client, not both")
     with site_of(source) as site:
+        finish_writing(site.home)
         authority, entry = site.authority(ca_key), entry_of(host, site.pool.members[0].port)
-        known = site.voter(entry.host)
-        if client and known:
-            raise SetupError(f"{known.name} is a member; name the client's own host")
-        identity = authority.issue(site.hosts_of(known or entry), days, is_client=client)
-        if client or known:
+        census = Census(site.pool, site.layout)
+        machine = census.find(entry.host) or Machine(entry.host)
+        if client and machine.voters:
+            raise SetupError(f"{machine.voters[0].name} is a member; name the client's own host")
+        names = machine.names if machine.voters else [entry.host]
+        identity = authority.issue(names, days, is_client=client)
+        if client or machine.is_in_file:
             purpose, conf = Purpose.CLIENT if client else Purpose.MEMBER, site.conf
         else:
             purpose, conf = Purpose.NEWCOMER, _with_newcomer(site, entry, is_witness=witness)
-        write_all(site.layout.to_carry(Parcel(entry.host, purpose, conf, identity)))
+        parcel = Parcel(entry.host, purpose, conf, identity)
+        _write(site, site.layout.to_carry(parcel, old_format=old_format or census.has_old_release))
         print_steps([carry(site.layout, [entry.host], f"{HADELECT} init --from")])
 
 
@@ -216,82 +297,154 @@ def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
 @certs.command()
 @days_option
 @key_option
+@old_format_option
 @config_options
-def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
+def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool) -> None:
     """Renew all certificates: this machine's at once, the others' as files to carry.
 
-    On each other machine, `hadelect certs install FILE` takes it. Old and new certificates accept
-    each other, and the scheduler does not move.
+    It renews those of all machines that hadelect.conf names, that the running members name, or
+    that `hadelect certs issue` has made a file for. On each other machine, `hadelect certs install
+    FILE` takes it. Old and new certificates accept each other, and the scheduler does not move.
     """
     with site_of(source) as site:
+        finish_writing(site.home)
         authority, voters = site.authority(ca_key), site.pool.members + site.pool.witnesses
         me = own_entry_among(voters)
         site.require_key_of_its_own(ca_key)
+        census = Census(site.pool, site.layout)
         identity = authority.issue(site.hosts_of(me), days)
-        parcels = [
-            Parcel(one.host, Purpose.MEMBER, site.conf, authority.issue(site.hosts_of(one), days))
-            for one in voters
-            if one != me
-        ]
-        for host in _clients(site):
-            of_client = authority.issue([host], days, is_client=True)
-            parcels.append(Parcel(host, Purpose.CLIENT, site.conf, of_client))
-        files = [file for parcel in parcels for file in site.layout.to_carry(parcel)]
-        own = [*identity_files(site.tls, identity), site.layout.record(me.host, identity)]
-        _install(site, [*own, *files])
-        hosts = [parcel.host for parcel in parcels]
-        print_steps([carry(site.layout, hosts, f"{HADELECT} certs install")])
+        files = [*identity_files(site.tls, identity), site.layout.record(me.host, identity)]
+        identity.require_usable(site.hosts_of(me))
+        others = [one for one in census.machines if one is not census.find(me.host)]
+        for machine in others:
+            renewed = authority.issue(machine.names, days, is_client=machine.is_client)
+            parcel = _renewal(site, machine, renewed)
+            files += site.layout.to_carry(parcel, old_format=old_format or census.has_old_release)
+        _install(site, files)
+        try:
+            _reload(site)
+        finally:  # The files of the others are written, whatever the member here says.
+            _tell_of_others(site, census, others)
 
 
-def _clients(site: Site) -> list[str]:
-    issued = (
-        certificates_in(_needed(path))[0] for path in sorted(site.layout.issued.glob("*.pem"))
-    )
-    hosts = (names_of(cert)[0] for cert in issued if is_of_client(cert))
-    return [host for host in hosts if not site.voter(host)]
+def _renewal(site: Site, machine: Machine, identity: Identity) -> Parcel:
+    """A file that still waits for a new machine keeps its purpose, so that `init` can take it."""
+    parcel = Parcel(machine.host, Purpose.MEMBER, site.conf, identity)
+    if machine.is_client:
+        return replace(parcel, purpose=Purpose.CLIENT)
+    if not machine.is_in_file:
+        with contextlib.suppress(SetupError):
+            waiting = read_parcel(site.layout.parcel_of(machine.host))
+            if waiting.purpose is Purpose.NEWCOMER:
+                return replace(waiting, identity=identity)
+    return parcel
+
+
+def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
+    if not census.has_answers:
+        print_line("no member answers, so the list that the members have agreed on is not known")
+    for machine in others:
+        if not (machine.voters or machine.is_client):
+            print_line(
+                f"{machine.host} is in no list, but has a certificate from here. If it has left the"
+                f" pool, do not carry its file; delete it and {site.layout.record_of(machine.host)}"
+            )
+    if hosts := [machine.host for machine in others]:
+        check = Step("See that every member uses its new certificate:", (f"{HADELECT} certs",))
+        print_steps([carry(site.layout, hosts, f"{HADELECT} certs install"), check])
 
 
 @certs.command()
 @click.argument("file")
 @config_options
 def install(source: ConfigSource, file: str) -> None:
-    """Take the certificate in FILE, from `hadelect certs renew`. The scheduler does not move."""
+    """Take the certificate in FILE, from `hadelect certs renew`. The scheduler does not move.
+
+    It tries the certificate first, and keeps the present one if the new one would not work.
+    """
     try:
         parcel = read_parcel(Path(file))
     except SetupError as error:
         raise Failure(str(error), Exit.REFUSED) from error
     follow_file(file, parcel.pool_name)
     with site_of(source) as site:
-        names = names_of(certificates_in(_needed(site.tls.cert))[0])
-        if not set(names) & set(names_of(certificates_in(parcel.identity.cert)[0])):
-            raise SetupError(f"{file} is for {parcel.host}, and this machine is {names[0]}")
-        trusted = set(certificates_in(_needed(site.tls.ca)))
-        if trusted.isdisjoint(certificates_in(parcel.identity.ca)):
-            raise SetupError(
-                f"{file} is of another authority, which the other members would refuse"
-            )
+        finish_writing(site.home)
+        hosts = _hosts_served(site, parcel, file)
+        _require_same_trust(site, parcel.identity, file)
+        try:
+            parcel.identity.require_usable(hosts)
+        except SetupError as error:
+            raise SetupError(f"{file}: {error}") from error
         _install(site, identity_files(site.tls, parcel.identity))
+        _reload(site)
+
+
+def _hosts_served(site: Site, parcel: Parcel, file: str) -> list[str]:
+    """Return the names that others expect of this machine; a client has none.
+
+    Raises SetupError if the file is for another machine.
+    """
+    present, new = certificate_if_any(site.tls.cert), certificates_in(parcel.identity.cert)[0]
+    voters = site.pool.members + site.pool.witnesses
+    if present is None:  # The new certificate may mend a file that is lost.
+        me = next((one for one in voters if one.name == own_entry_of(site.pool)), None)
+        hosts = site.hosts_of(me) if me else []
+        names = hosts or names_of(new)
+    elif is_of_client(present):
+        hosts, names = [], names_of(present)
+    elif mine := tuple(one for one in voters if is_for(present, one.host)):
+        hosts = site.hosts_of(mine[0] if len(mine) == 1 else own_entry_among(mine))
+        names = hosts
+    else:
+        hosts, names = [parcel.host], names_of(present)
+    if set(map(plain_name, names)).isdisjoint(names_of(new)):
+        raise SetupError(f"{file} is for {parcel.host}, and this machine is {names[0]}")
+    return hosts
+
+
+def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
+    """Refuse a file whose authorities would cut this machine off. Raises SetupError."""
+    trusted, carried = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
+    if trusted.isdisjoint(carried):
+        raise SetupError(f"{file} is of another authority, which the other members would refuse")
+    # While the authority is changed, a file from before the change knows only the old one.
+    newest = max(authority.not_valid_before_utc for authority in carried)
+    if any(authority.not_valid_before_utc > newest for authority in trusted):
+        raise SetupError(
+            f"{file} would take the newest authority out of {site.tls.ca}, and this machine would"
+            " refuse the members that use it; get a new file from a machine that has this authority"
+            " too, or remove the authority from that file first"
+        )
+
+
+def _write(site: Site, files: list[File]) -> None:
+    """Raises SetupError."""
+    for warning in write_all(files, site.home):
+        print_line(f"hadelect: {warning}", err=True)
 
 
 def _install(site: Site, files: list[File]) -> None:
-    """Write them, and let the daemons that run here read them. Raises SetupError, Failure."""
+    """Write files among which is this machine's certificate. Raises SetupError, Failure."""
     asyncio.run(require_no_other_pool(site.pool))
-    write_all(files)
-    print_line(f"wrote {site.tls.cert}; it ends {next(_rows('', site.tls.cert)).ends}")
+    _write(site, files)
+    print_line(f"wrote {site.tls.cert}; it ends {_rows('', site.tls.cert)[0].ends}")
+
+
+def _reload(site: Site) -> None:
+    """Let the daemons that run here read the files. Raises Failure."""
     with contextlib.suppress(OSError):  # None runs.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
-    if check_socket(site.pool.control_socket) is None:
-        request = ReloadRequest(operator=operator())
-        reply = asyncio.run(send_here(site.pool, request, RELOAD_SECONDS))
-        if not reply.ok:
-            text = (
-                f"the member has not taken it: {'; '.join(reply.problems)}; then `{HADELECT}"
-                " reload`"
-            )
-            raise Failure(text, Exit.REFUSED)
-        print_line("the member on this machine uses it from now on")
-    else:
+    if check_socket(site.pool.control_socket) is not None:
         print_line("no member runs here; one that starts will use it")
+        return
+    reply = asyncio.run(send_here(site.pool, ReloadRequest(operator=operator()), RELOAD_SECONDS))
+    if not reply.ok:
+        text = (
+            "the member has refused to reload, and goes on with its old certificate:"
+            f" {'; '.join(reply.problems)}; then `{HADELECT} reload`"
+        )
+        raise Failure(text, Exit.REFUSED)
+    print_line("the member on this machine uses it from now on")
 
 
 def _listener(path: Path) -> int:

@@ -1,7 +1,6 @@
 """`hadelect init`: from the options, or from a file of the first machine, to a checked member."""
 
 import json
-import os
 import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
@@ -24,8 +23,8 @@ from hadelect.core import pool_name
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named
-from hadelect.setup.conf import Wish, choose, text_of
-from hadelect.setup.files import Change, write_all
+from hadelect.setup.conf import Wish, choose, require_as_meant, text_of
+from hadelect.setup.files import Change, finish_writing, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout
 from hadelect.setup.other_pools import ports_for
@@ -33,6 +32,10 @@ from hadelect.setup.parcel import read_parcel
 from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
 
 UNITS = "etc/systemd/system"
+CORRECT_FIRST = Step(
+    "Do not start the pool yet. Correct the errors above and run `init` again, with --force if you"
+    " change its options. It then prints the remaining steps."
+)
 
 
 @dataclass(slots=True)
@@ -45,6 +48,7 @@ class Report:
     files: dict[str, str] = field(default_factory=dict)
     check: ConfigReport | None = None
     steps: list[Step] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
 
 @click.command()
@@ -103,20 +107,23 @@ def init(
         if parcel and carried:
             follow_file(parcel, carried.pool_name)
         layout = Layout(conf_of(pool_name.chosen(), top), top)
+        if not dry_run and layout.conf.parent.resolve().is_relative_to(top.resolve()):
+            finish_writing(layout.conf.parent)
         if carried:
             plan = other_machine(carried, layout, top / UNITS)
         else:
             plan = first_machine(_conf(_wish(asked, top), layout, report), layout, top / UNITS)
         _require_below(top, plan)
-        _install(plan, report, force=force)
+        _install(plan, layout, report, force=force)
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
         report.check = report_for(_as_written(plan, layout), checks=INIT_CHECKS)
+    is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
+    report.steps = [*plan.precautions, CORRECT_FIRST] if is_bad else plan.steps
     _print(report, form)
     if top != Path("/"):
         print_line(f"hadelect: this was a trial in {top}: do not do these steps", err=True)
-    is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
     sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
 
 
@@ -129,12 +136,9 @@ def _conf(wish: Wish, layout: Layout, report: Report) -> str:
         f"state: {choice.state_because}",
     ]
     text = text_of(wish, choice)
-    settings = settings_in(text, layout.conf)
-    settings.in_force()
-    if settings.errors:
-        raise SetupError("\n".join(settings.errors))
+    require_as_meant(text, layout.conf)
     if pool_name.chosen():
-        report.choices.append(_ports_in_words(settings))
+        report.choices.append(_ports_in_words(settings_in(text, layout.conf)))
     return text
 
 
@@ -170,7 +174,7 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
     return ConfigSource(str(layout.conf), settings)
 
 
-def _install(plan: Installation, report: Report, *, force: bool) -> None:
+def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
     """Raises SetupError."""
     changes = {file: file.change for file in plan.files}
     lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
@@ -182,13 +186,9 @@ def _install(plan: Installation, report: Report, *, force: bool) -> None:
         )
     report.files = {str(file.path): change.value for file, change in changes.items()}
     report.changed = any(change is not Change.UNCHANGED for change in changes.values())
-    report.steps = plan.steps
+    report.warnings = list(plan.warnings)
     if not report.dry_run:
-        umask = os.umask(0o022)  # Every user may read the configuration.
-        try:
-            write_all(plan.files)
-        finally:
-            os.umask(umask)
+        report.warnings += write_all(plan.files, layout.conf.parent)
 
 
 # --- The options, and the questions for those that are missing ---
@@ -286,8 +286,8 @@ def _paths(text: str) -> tuple[Path, ...]:
 
 
 def _path(text: str) -> Path:
-    if not text.startswith("/") or set(text) & set("$#, "):
-        raise SetupError(f"{text}: write a full path without blanks, commas, $ and #")
+    if not (text.startswith("/") and text.isprintable()) or set(text) & set("$#, \\"):
+        raise SetupError(f"{text}: write a full path without blanks, commas, backslashes, $ and #")
     return Path(text)
 
 
@@ -305,6 +305,8 @@ def _print(report: Report, form: str) -> None:
         print_line(f"{'would write' if report.dry_run else 'wrote'} {path}")
     if not changed:
         print_line("all files are as they should be; nothing was written")
+    for warning in report.warnings:
+        print_line(f"warning: {warning}")
     if check := report.check:
         print_line("")
         print_line(f"check config: {check.status.upper()}: {check.summary}")

@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Self
 
 from cryptography import x509
@@ -15,7 +16,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hadelect.config.values import is_literal
 from hadelect.core.pool_name import HADELECT
+from hadelect.runtime.net.tls import KeyPair, TlsError, admits, try_pair
 from hadelect.schedulers.recipe import SetupError
+from hadelect.setup.files import content_of
 
 DAYS = 5 * 365
 AUTHORITY_DAYS = 30 * 365
@@ -24,6 +27,7 @@ LONGEST_COMMON_NAME = 64
 PEM = serialization.Encoding.PEM
 PRIVATE_KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.*?-----END \1-----\s*", re.DOTALL)
 
+Certificate = x509.Certificate
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
@@ -39,12 +43,37 @@ class Identity:
         """Whether the key, the authority and the host all fit the certificate."""
         try:
             cert, key = certificates_in(self.cert)[0], _key_in(self.key)
-            is_signed = any(_has_signed(one, cert) for one in certificates_in(self.ca))
-        except SetupError:
+            return (
+                is_signed_by(cert, certificates_in(self.ca))
+                and cert.public_key() == key.public_key()
+                and plain_name(host) in names_of(cert)
+            )
+        except (SetupError, ValueError, UnsupportedAlgorithm):
             return False
-        return (
-            is_signed and cert.public_key() == key.public_key() and _plain(host) in names_of(cert)
-        )
+
+    def require_usable(self, hosts: Sequence[str]) -> None:
+        """Refuse it unless a member with these names can start with it now. Raises SetupError.
+
+        A client has no names that anybody expects.
+        """
+        cert = certificates_in(self.cert)[0]
+        begins, ends = cert.not_valid_before_utc, cert.not_valid_after_utc
+        if not begins <= _now() <= ends:
+            raise SetupError(
+                f"the new certificate is valid from {begins:%Y-%m-%d} to {ends:%Y-%m-%d}, and this"
+                f" machine's clock says {_now():%Y-%m-%d}; correct the clock, or get a new file"
+                f" from `{HADELECT} certs issue`"
+            )
+        if hosts and is_of_client(cert):
+            raise SetupError(
+                f"the new certificate is for a client, and this machine is the member {hosts[0]};"
+                " bring the right file"
+            )
+        for host in dict.fromkeys(hosts):
+            try:
+                try_pair(KeyPair(self.cert, self.key, self.ca), host)
+            except TlsError as error:
+                raise SetupError(f"the new certificate would not work here: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +116,7 @@ class Authority:
         if end <= _now():
             raise SetupError("the authority has ended; docs/admin/install.md says how to change it")
         key = ec.generate_private_key(ec.SECP256R1())
-        names = [_alternative_name(host) for host in dict.fromkeys(map(_plain, hosts))]
+        names = [_alternative_name(host) for host in dict.fromkeys(map(plain_name, hosts))]
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
         uses += [] if is_client else [ExtendedKeyUsageOID.SERVER_AUTH]
         signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
@@ -106,10 +135,39 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
     """At least one. Raises SetupError."""
     try:
         return x509.load_pem_x509_certificates(pem)
-    except ValueError:
+    except (ValueError, x509.InvalidVersion):
         raise SetupError(
             f"a file holds no certificate in PEM; `{HADELECT} check config` says which"
         ) from None
+
+
+def certificates_at(path: Path) -> list[x509.Certificate]:
+    """Return the certificates in this file, at least one. Raises SetupError."""
+    content = content_of(path)
+    if content is None:
+        raise SetupError(f"{path} does not exist; `{HADELECT} check config` says more")
+    try:
+        return certificates_in(content)
+    except SetupError:
+        raise SetupError(f"{path} is damaged: it holds no certificate in PEM") from None
+
+
+def certificate_if_any(path: Path) -> x509.Certificate | None:
+    """Return None if the file is missing or damaged: a new certificate must be able to mend it."""
+    try:
+        return certificates_at(path)[0]
+    except SetupError:
+        return None
+
+
+def certificate_of(der: bytes) -> x509.Certificate | None:
+    """Return the certificate that a server has shown, or None if it cannot be understood."""
+    try:
+        cert = x509.load_der_x509_certificate(der)
+        names_of(cert)
+    except (ValueError, x509.InvalidVersion, x509.DuplicateExtension):
+        return None
+    return cert
 
 
 def keys_in(pem: bytes) -> bytes:
@@ -121,7 +179,7 @@ def names_of(cert: x509.Certificate) -> list[str]:
     """Its hosts; or the name of an authority."""
     for extension in cert.extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
-            return [_plain(str(name.value)) for name in extension.value]
+            return [plain_name(str(name.value)) for name in extension.value]
     return [cert.subject.rfc4514_string()]
 
 
@@ -130,10 +188,18 @@ def is_of_client(cert: x509.Certificate) -> bool:
     return any(ExtendedKeyUsageOID.SERVER_AUTH not in one for one in uses)
 
 
+def is_for(cert: x509.Certificate, host: str) -> bool:
+    return admits(set(names_of(cert)), host)
+
+
+def is_signed_by(cert: x509.Certificate, authorities: Sequence[x509.Certificate]) -> bool:
+    return any(_has_signed(one, cert) for one in authorities)
+
+
 def _has_signed(authority: x509.Certificate, cert: x509.Certificate) -> bool:
     try:
         cert.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
         return False
     return True
 
@@ -169,7 +235,8 @@ def _alternative_name(host: str) -> x509.GeneralName:
     return x509.IPAddress(ipaddress.ip_address(host)) if is_literal(host) else x509.DNSName(host)
 
 
-def _plain(host: str) -> str:
+def plain_name(host: str) -> str:
+    """Return the one spelling that a certificate has for this host."""
     return str(ipaddress.ip_address(host.partition("%")[0])) if is_literal(host) else host.lower()
 
 

@@ -1,12 +1,15 @@
 """Chooses how a new pool works, and writes its hadelect.conf."""
 
+import contextlib
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.mounts import file_system_of
+from hadelect.config.parser import NAME
 from hadelect.config.shared_place import (
     CLUSTER,
     LOCAL_FILE_SYSTEMS,
@@ -17,7 +20,7 @@ from hadelect.config.shared_place import (
 from hadelect.core import pool_name
 from hadelect.core.pool_name import HADELECT, SUFFIX
 from hadelect.schedulers.recipe import Recipe, SetupError
-from hadelect.setup.pool import replication_port, with_port
+from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # What `init` chooses, or has an option for: no --set may change it behind its back.
@@ -55,6 +58,8 @@ class Choice:
 def choose(wish: Wish) -> Choice:
     """The safest mode that these machines allow. Raises SetupError."""
     for name in (setting.partition("=")[0].strip() for setting in wish.settings):
+        if not NAME.fullmatch(name):
+            raise SetupError(f"--set {name}: a name has only letters, digits, _ and .")
         if CHOSEN.fullmatch(name):
             raise SetupError(
                 f"--set {name}: init chooses this; use its options, or edit the file later"
@@ -128,6 +133,32 @@ def text_of(wish: Wish, choice: Choice) -> str:
     ]
     text = "\n".join(str(part) for part in parts if part)
     return re.sub(r"\n{3,}", "\n\n", re.sub(r" +\n", "\n", text)).rstrip() + "\n"
+
+
+def require_as_meant(text: str, path: Path) -> None:
+    """Refuse a new hadelect.conf that is wrong, or that reads otherwise than the user has typed it.
+
+    Raises SetupError.
+    """
+    for line in text.splitlines():
+        if line.endswith("\\"):
+            raise SetupError(
+                f"{line}: in hadelect.conf, a backslash at the end joins a line with the next one;"
+                " leave it out, or put the value into quotes"
+            )
+    settings = settings_in(text, path)
+    settings.in_force()
+    if settings.errors:
+        head = "these options would give a hadelect.conf with mistakes:"
+        raise SetupError("\n".join([head, *settings.errors]))
+    macros = settings_with_config_d(text, path).macros
+    for one in settings.macros.definitions():
+        with contextlib.suppress(Refused):  # No variable uses this line, or it were an error above.
+            for name in macros.undefined_in(one.text):
+                raise SetupError(
+                    f"{one.name} = {one.text}: hadelect.conf has no variable {name}, so"
+                    f" $({name}) would vanish; write its value, or $(DOLLAR)({name}) for this text"
+                )
 
 
 def _guard(wish: Wish, choice: Choice) -> str:

@@ -1,16 +1,36 @@
-"""Writes several files: all of them, or none."""
+"""Writes several files: all of them, or none, also if the process is killed or the power fails.
+
+A certificate works only with its key, and no system call replaces two files. So for a moment each
+file is a link that leads through one switch, and a single rename turns that switch:
+
+    tls/key.pem -> .writing/now/1      .writing/old/1 -> tls/.key.pem.old
+    .writing/now -> old, then new      .writing/new/1 -> tls/.key.pem.new
+
+1. The new files are written beside their places. Only this step needs room on the disk.
+2. Each place becomes a link. Readers still get the old content.
+3. The switch is turned. Readers get the new content of all files.
+4. Each place becomes a plain file again, with the content that its link leads to.
+
+Each step is on the disk before the next one begins. After a kill the links stay and work, so no
+reader needs to know about them. The next command does step 4, wherever the switch stands.
+"""
 
 import contextlib
+import errno
+import fcntl
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from hadelect.config.parser import LARGEST_FILE
 from hadelect.schedulers.recipe import SetupError
 
 PUBLIC, SECRET = 0o644, 0o600
+SWITCH = ".writing"
+OLD, NEW, LINK = "old", "new", "link"  # The files beside a place have these suffixes.
 
 
 class Change(Enum):
@@ -38,74 +58,235 @@ class File:
 def content_of(path: Path) -> bytes | None:
     """None = there is no such file. Raises SetupError."""
     try:
-        return path.read_bytes()
+        with path.open("rb") as file:
+            content = file.read(LARGEST_FILE + 1)
     except FileNotFoundError:
         return None
     except OSError as error:
         raise _error(path, "read", error) from error
+    if len(content) > LARGEST_FILE:
+        raise SetupError(f"{path} is larger than {LARGEST_FILE // 2**20} MB; is it the right file?")
+    return content
 
 
-def write_all(files: Sequence[File]) -> None:
-    """Raises SetupError."""
+def write_all(files: Sequence[File], home: Path) -> list[str]:
+    """Write the files, with the switch in the directory `home`, and return warnings.
+
+    Raises SetupError if readers still get the old content.
+    """
+    finish_writing(home)
     _require_different_places(files)
-    with contextlib.ExitStack() as undo:
-        changed = [file for file in files if file.change is not Change.UNCHANGED]
-        staged = [(_stage(file, undo), file.path.resolve()) for file in changed]
-        backups = [_swap(new, path, undo) for new, path in staged]
-        undo.pop_all()
-    for backup in filter(None, backups):
-        backup.unlink()
+    changed = [file for file in files if file.change is not Change.UNCHANGED]
+    if not changed:
+        return []
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.umask, os.umask(0o022))  # Every user may read the configuration.
+        for directory in (home.resolve(), *(file.path.resolve().parent for file in changed)):
+            with _writing(directory):
+                _make_directory(directory, stack)
+        switch = stack.enter_context(_locked(home))
+        try:
+            switch.prepare(changed)
+            switch.turn()
+        except BaseException:
+            with contextlib.suppress(OSError):  # The links work, and the next command removes them.
+                switch.settle()
+            raise
+        try:
+            switch.settle()
+        except OSError as error:
+            return [
+                (
+                    f"the new files are in force, but {error.filename or home} could not be tidied"
+                    f" up ({error.strerror}); check that disk, and do not delete {switch.directory}"
+                )
+            ]
+    return []
+
+
+def finish_writing(home: Path) -> None:
+    """Turn the links of an interrupted `write_all` into plain files. Raises SetupError."""
+    if os.path.lexists(home / SWITCH):
+        with _locked(home) as switch, _writing(switch.directory):
+            switch.settle()
+
+
+class _Switch:
+    """The directory through which the links lead. It also is the list of the places."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._now, self._next = directory / "now", directory / "next"
+
+    def prepare(self, files: Sequence[File]) -> None:
+        """Do steps 1 and 2. Raises SetupError."""
+        places = [file.path.resolve() for file in files]
+        with _writing(self.directory):
+            self._list(places)
+        for number, (file, place) in enumerate(zip(files, places, strict=True)):
+            with _writing(file.path):
+                _stage(file, place, self._now / str(number))
+        with _writing(self.directory):
+            _sync(place.parent for place in places)
+        for place in places:
+            with _writing(place):
+                _beside(place, LINK).replace(place)
+        with _writing(self.directory):
+            _sync(place.parent for place in places)
+
+    def _list(self, places: Sequence[Path]) -> None:
+        """The list comes first, so that the next command finds every key that is left over."""
+        self.directory.mkdir()
+        for side in (NEW, OLD):
+            (self.directory / side).mkdir()
+            for number, place in enumerate(places):
+                (self.directory / side / str(number)).symlink_to(_beside(place, side))
+        self._now.symlink_to(OLD)
+        self._next.symlink_to(NEW)
+        _sync([self.directory / OLD, self.directory / NEW, self.directory, self.directory.parent])
+
+    def turn(self) -> None:
+        """Do step 3. Raises SetupError."""
+        with _writing(self.directory):
+            self._next.replace(self._now)
+
+    def settle(self) -> None:
+        """Do step 4, and remove the switch. This may be interrupted, too. Raises OSError."""
+        if not _exists(self.directory):
+            return
+        _sync([self.directory])
+        places = {self._now / one.name: _place_of(one) for one in self._entries(NEW)}
+        for way, place in places.items():
+            if _target_of(place) != way:
+                continue  # It is a plain file already, or somebody has replaced it since.
+            if _exists(way):
+                way.readlink().replace(place)
+            else:
+                place.unlink()
+        _sync(place.parent for place in places.values() if _exists(place.parent))
+        for place in places.values():
+            _remove_those_beside(place)
+        for side in (OLD, NEW):
+            for entry in self._entries(side):
+                entry.unlink()
+        for entry in list(self.directory.iterdir()):
+            entry.unlink() if entry.is_symlink() else entry.rmdir()
+        self.directory.rmdir()
+
+    def _entries(self, side: str) -> list[Path]:
+        directory = self.directory / side
+        return sorted(directory.iterdir()) if _exists(directory) else []
+
+
+@contextlib.contextmanager
+def _locked(home: Path) -> Iterator[_Switch]:
+    """Keep a second command from taking our switch for an abandoned one. Raises SetupError."""
+    with contextlib.ExitStack() as stack:
+        with _writing(home):
+            fd = os.open(home, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, fd)
+            try:
+                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise SetupError(f"another command is writing to {home}; try again") from None
+        yield _Switch(home.resolve() / SWITCH)
 
 
 def _require_different_places(files: Sequence[File]) -> None:
-    """Refuse two files for one place, because the second would delete the backup of the first."""
     places = [file.path.resolve() for file in files]
     if twice := [place for place in places if places.count(place) > 1]:
         raise SetupError(f"{twice[0]} would be written twice; give each purpose a file of its own")
 
 
-def _stage(file: File, undo: contextlib.ExitStack) -> Path:
-    """Write it beside its place."""
-    path = file.path.resolve()
-    new = path.with_name(f".{path.name}.new")
+def _make_directory(path: Path, stack: contextlib.ExitStack) -> None:
+    """A directory that is still empty at the end is removed again."""
+    for directory in reversed([one for one in (path, *path.parents) if not one.exists()]):
+        directory.mkdir(mode=0o755)
+        stack.callback(_remove_if_empty, directory)
+        _sync([directory.parent])
+
+
+def _remove_if_empty(directory: Path) -> None:
+    with contextlib.suppress(OSError):
+        directory.rmdir()
+
+
+def _exists(path: Path) -> bool:
+    """Unlike Path.exists, this never takes an error of the disk for a missing file."""
     try:
-        for directory in reversed([one for one in path.parents if not one.exists()]):
-            directory.mkdir(mode=0o755)
-            undo.callback(directory.rmdir)
-        new.unlink(missing_ok=True)
-        with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, SECRET), "wb") as out:
-            undo.callback(new.unlink, missing_ok=True)
-            out.write(file.content)
-            out.flush()
-            _set_rights(out.fileno(), path, file.mode)
-            os.fsync(out.fileno())
+        path.stat()
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _target_of(path: Path) -> Path | None:
+    """Return None if this is no link."""
+    try:
+        return path.readlink()
     except OSError as error:
-        raise _error(file.path, "written", error) from error
-    return new
+        if error.errno in {errno.EINVAL, errno.ENOENT}:
+            return None
+        raise
+
+
+def _beside(place: Path, suffix: str) -> Path:
+    return place.with_name(f".{place.name}.{suffix}")
+
+
+def _place_of(entry: Path) -> Path:
+    """Return the place that this entry of the switch is for."""
+    beside = entry.readlink()
+    return beside.with_name(beside.stem.removeprefix("."))
+
+
+def _remove_those_beside(place: Path) -> None:
+    for path in (_beside(place, suffix) for suffix in (OLD, NEW, LINK)):
+        if os.path.lexists(path):  # On a read-only file system, even a missing file is an error.
+            path.unlink()
+
+
+def _stage(file: File, place: Path, way: Path) -> None:
+    """Put the new content, the old content and the link beside the place."""
+    _remove_those_beside(place)
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    with os.fdopen(os.open(_beside(place, NEW), flags, SECRET), "wb") as out:
+        out.write(file.content)
+        out.flush()
+        _set_rights(out.fileno(), place, file.mode)
+        os.fsync(out.fileno())
+    if _exists(place):
+        _beside(place, OLD).hardlink_to(place)
+    _beside(place, LINK).symlink_to(way)
 
 
 def _set_rights(fd: int, path: Path, mode: int) -> None:
     """A group may have been allowed to read a key; all other users never."""
-    if path.exists():
+    if _exists(path):
         old = path.stat()
         os.fchown(fd, old.st_uid, old.st_gid)
         mode = stat.S_IMODE(old.st_mode) & (0o770 if mode == SECRET else 0o777)
     os.fchmod(fd, mode)
 
 
-def _swap(new: Path, path: Path, undo: contextlib.ExitStack) -> Path | None:
-    """Returns where the old file is, if there was one."""
-    backup = path.with_name(f".{path.name}.old") if path.exists() else None
+def _sync(directories: Iterable[Path]) -> None:
+    for directory in dict.fromkeys(directories):
+        fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            os.fsync(fd)
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # Some network file systems cannot sync a directory.
+                raise
+        finally:
+            os.close(fd)
+
+
+@contextlib.contextmanager
+def _writing(path: Path) -> Iterator[None]:
     try:
-        if backup:
-            backup.unlink(missing_ok=True)
-            backup.hardlink_to(path)
-            undo.callback(backup.unlink, missing_ok=True)
-        new.replace(path)
+        yield
     except OSError as error:
         raise _error(path, "written", error) from error
-    undo.callback(backup.replace, path) if backup else undo.callback(path.unlink)
-    return backup
 
 
 def _error(path: Path, verb: str, error: OSError) -> SetupError:

@@ -1,26 +1,37 @@
 """All files that one machine gets from `hadelect init`."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 from pathlib import Path
 
 from hadelect.config import own_entry
 from hadelect.config.errors import Refused
-from hadelect.config.model import Address, TlsSpec
+from hadelect.config.model import Address, ServiceAddress, TlsSpec
 from hadelect.config.mounts import file_system_of
+from hadelect.config.service_address import ips_of, owned_by
+from hadelect.config.values import Settings
 from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.net.knock import Found
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
 from hadelect.schedulers.table import recipe_in
 from hadelect.setup import steps
-from hadelect.setup.certificates import Authority, Identity
+from hadelect.setup.certificates import (
+    Authority,
+    Identity,
+    certificate_if_any,
+    is_for,
+    is_of_client,
+)
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
 from hadelect.setup.files import SECRET, Change, File, content_of
-from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files
+from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.setup.other_pools import require_apart
 from hadelect.setup.parcel import Parcel, Purpose
 from hadelect.setup.pool import settings_in, settings_with_config_d
 from hadelect.setup.running import Running, look_around
+from hadelect.supervisor import netlink
 
 
 @dataclass(slots=True)
@@ -30,11 +41,18 @@ class Installation:
     member: Address | None = None  # None on a client.
     tls: TlsSpec | None = None  # This is where a member's certificate files are written.
     running: Running = field(default_factory=Running)
+    warnings: list[str] = field(default_factory=list)
+    backup: Step | None = None  # Only the machine with the authority's key has this step.
 
     @property
     def steps(self) -> list[Step]:
         """Members that cannot work with the new files stop before anything else is done."""
-        return [*steps.stop(self.running), *self.next_steps]
+        return [*self.precautions, *self.next_steps]
+
+    @property
+    def precautions(self) -> list[Step]:
+        """Return the steps that are due even if the files have a mistake. They start nothing."""
+        return [*steps.stop(self.running), *filter(None, [self.backup])]
 
     @property
     def conf(self) -> File:
@@ -60,6 +78,8 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
             waiting.append(host)
     if issuer.is_new:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
+    if issuer.has_key:
+        own.backup = steps.back_up(layout)
     if waiting:
         force = " --force" * (change is Change.REPLACED)
         own.next_steps.insert(0, steps.carry(layout, waiting, f"{HADELECT} init{force} --from"))
@@ -100,8 +120,12 @@ class Issuer:
         if key and trusted:
             self._authority = Authority.of(trusted, key)
 
+    @property
+    def has_key(self) -> bool:
+        return self._authority is not None
+
     def has_missed(self, host: str) -> bool:
-        return self._authority is not None and not self._layout.record_of(host).exists()
+        return self.has_key and not self._layout.record_of(host).exists()
 
     def key_file(self) -> File:
         assert self._authority is not None
@@ -142,13 +166,18 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
     conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
-    files = [conf, *identity_files(tls, parcel.identity)]
-    require_apart(settings_with_config_d(parcel.conf, layout.conf), layout.root)
+    identity = identity_files(tls, parcel.identity)
+    files, in_force = [conf, *identity], settings_with_config_d(parcel.conf, layout.conf)
+    require_apart(in_force, layout.root)
     if parcel.purpose is Purpose.CLIENT:
+        parcel.identity.require_usable(_member_here(tls, settings, layout))
         return Installation(files, [steps.ask()])
     pool = Pool.of(settings)
     named = tuple(entry for entry in pool.voters if entry.host.lower() == parcel.host.lower())
     me = own_entry_among(named or pool.voters)
+    if any(file.change is not Change.UNCHANGED for file in identity):
+        parcel.identity.require_usable([me.host])
+    _require_free_address(in_force, me)
     files += unit_files(units)
     if me in pool.witnesses:
         next_steps = steps.of_witness(me, parcel.purpose)
@@ -162,7 +191,53 @@ def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
     if running.here is not None:
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
         next_steps = steps.of_running(me, pool, running, is_changed=is_changed)
-    return Installation(files, next_steps, me, tls, running)
+    return Installation(files, next_steps, me, tls, running, unit_warnings())
+
+
+def _voters(settings: Settings) -> tuple[Address, ...]:
+    return settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
+
+
+def _member_here(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
+    """Return the hosts of the members whose certificate is in this machine's files now.
+
+    A machine that has left the pool may become its client.
+    """
+    cert = certificate_if_any(tls.cert) or certificate_if_any(layout.tls.cert)
+    if cert is None or is_of_client(cert):
+        return []
+    return [entry.host for entry in _voters(new) if is_for(cert, entry.host)]
+
+
+def _require_free_address(settings: Settings, me: Address) -> None:
+    """Refuse a service address that a member or a witness has as its own. Raises SetupError."""
+    pool = Pool.of(settings)
+    if pool.address is None:
+        return
+    daemons = settings.members("REPLICATION_LIST") if pool.replicates else ()
+    found = own_entry.resolve_within_limit({entry.host for entry in pool.voters + daemons})
+    machines = {host: ips_of(found[host]) for host in sorted(found)}
+    owner = owned_by(pool.address, machines)
+    # Debian resolves a machine's own name to 127.0.1.1, so its addresses must be looked at.
+    if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
+        owner = me.host if _fixed_beside(pool.address) == [pool.address.packed] else ""
+    if owner:
+        raise SetupError(
+            f"the service address {pool.address.interface.ip} is the address of {owner}. It moves"
+            " with the scheduler, so no machine may have it as its own; give --address a free one"
+        )
+
+
+def _fixed_beside(address: ServiceAddress) -> Sequence[bytes]:
+    """Return this machine's fixed addresses in that subnet.
+
+    If there are several, the service address among them may be one that a script moves today.
+    """
+    try:
+        fixed = [one.ip for one in netlink.addresses() if one.ip and one.is_fixed]
+    except OSError:
+        return []
+    return [ip for ip in fixed if ip_address(ip) in address.interface.network]
 
 
 def _require_own_disk(pool: Pool) -> None:

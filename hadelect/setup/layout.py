@@ -1,5 +1,6 @@
 """Where the files of an installation are."""
 
+import re
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,8 @@ from hadelect.setup.files import SECRET, File, content_of
 from hadelect.setup.parcel import Parcel
 
 UNITS_COMMAND = "/usr/local/bin/hadelect"  # As deploy/systemd has it.
+SELINUX_MODE = Path("/sys/fs/selinux/enforce")
+HOMES = ("/root", "/home")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,9 @@ class Layout:
         """The directory with the last certificate that was issued for each host."""
         return self.conf.parent / "tls/issued"
 
+    def records(self) -> list[Path]:
+        return sorted(self.issued.glob("[!.]*.pem"))
+
     def record_of(self, host: str) -> Path:
         return self.issued / f"{_file_name(host)}.pem"
 
@@ -49,8 +55,10 @@ class Layout:
     def record(self, host: str, identity: Identity) -> File:
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
-    def to_carry(self, parcel: Parcel) -> list[File]:
-        packed = File(self.parcel_of(parcel.host), parcel.packed(), SECRET, is_disposable=True)
+    def to_carry(self, parcel: Parcel, *, old_format: bool = False) -> list[File]:
+        """Raises SetupError."""
+        content = parcel.packed_for_old_release() if old_format else parcel.packed()
+        packed = File(self.parcel_of(parcel.host), content, SECRET, is_disposable=True)
         return [packed, self.record(parcel.host, parcel.identity)]
 
 
@@ -75,13 +83,60 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
 
 
 def unit_files(units: Path) -> list[File]:
-    """Only without the package, which has its own. A pool with a name gets the templates."""
-    command = str(Path(sys.executable).with_name("hadelect"))
+    """Only without the package, which has its own. A pool with a name gets the templates.
+
+    Raises SetupError.
+    """
+    texts = {
+        unit.name: unit.read_text().replace(UNITS_COMMAND, _in_a_unit(_command()))
+        for unit in _units()
+    }
+    return [File(units / name, text.encode()) for name, text in texts.items()]
+
+
+def unit_warnings() -> list[str]:
+    """Return why systemd may be unable to start the command that `unit_files` names."""
+    command = _command()
+    if not (_units() and _selinux_enforces() and any(map(command.resolve().is_relative_to, HOMES))):
+        return []
     return [
-        File(units / unit.name, unit.read_text().replace(UNITS_COMMAND, command).encode())
-        for unit in sorted(deploy().glob("systemd/*"))
-        if ("@" in unit.name) == bool(pool_name.chosen())
+        (
+            f"SELinux may not let systemd start {command}, because it is in a home directory"
+            " (status 203/EXEC); use the package, or install hadelect below /opt"
+        )
     ]
+
+
+def _units() -> list[Path]:
+    units = sorted(deploy().glob("systemd/*"))
+    return [unit for unit in units if ("@" in unit.name) == bool(pool_name.chosen())]
+
+
+def _command() -> Path:
+    return Path(sys.executable).with_name("hadelect")
+
+
+def _in_a_unit(program: Path) -> str:
+    """Return the path as ExecStart= needs it. Raises SetupError.
+
+    systemd refuses a program with a quote or a backslash, however it is written. It takes a $
+    literally in the program's path, but not in the first argument, which is the same word.
+    """
+    text = str(program)
+    if not text.isprintable() or set(text) & set("\"'\\$"):
+        raise SetupError(
+            f"a systemd unit cannot name {text}; install hadelect in a directory whose name has no"
+            " quote, backslash or $, such as /opt/hadelect"
+        )
+    text = text.replace("%", "%%")
+    return text if re.fullmatch(r"[\w/.+@-]+", text) else f'"{text}"'
+
+
+def _selinux_enforces() -> bool:
+    try:
+        return SELINUX_MODE.read_text().strip() == "1"
+    except OSError:
+        return False
 
 
 def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:

@@ -1,17 +1,33 @@
-"""The one file that an administrator carries to another machine: its configuration and its key."""
+"""The one file that an administrator carries to another machine: its configuration and its key.
 
+The content is a JSON object. Formats 1 and 2 are that object itself, with lines too long for mail.
+Format 3 has its SHA-256 and the object in base64, in short lines between two marks. The reader
+looks only for the marks, so a mail program may add text, quote it, or break the lines anew. Around
+the marks the file is JSON again, so that release 0.3.0 finds the number and asks for an upgrade.
+
+The checksum finds accidents and edits. It does not prove who has written the file.
+"""
+
+import base64
+import hashlib
 import json
+import re
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
+from typing import Any
 
-from hadelect.config.parser import read_file
+from hadelect.config.parser import LARGEST_FILE, read_file
 from hadelect.core.pool_name import HADELECT, chosen, is_valid
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import Identity
 
-FORMAT = 2  # This format has the pool's name. An earlier release would install it as its only pool.
-FORMAT_WITHOUT_NAME = 1
+FORMAT = 3
+OLD_FORMAT = 1  # Release 0.3.0 reads only this one. It has no place for the pool's name.
+BEGIN, END = "hadelect-begin", "hadelect-end"
+LINE = 64  # Characters of base64.
+PEMS = ("cert", "key", "ca")
+CHECKSUM_BYTES = 32
 
 
 class Purpose(Enum):
@@ -30,34 +46,130 @@ class Parcel:
     pool_name: str = field(default_factory=chosen)
 
     def packed(self) -> bytes:
-        identity = self.identity
-        pems = {"cert": identity.cert, "key": identity.key, "ca": identity.ca}
-        body = {"format": FORMAT_WITHOUT_NAME, "host": self.host, "purpose": self.purpose.value}
+        """Raises SetupError."""
+        content = json.dumps(self._body(FORMAT) | {"pool_name": self.pool_name}).encode()
+        text = base64.b64encode(hashlib.sha256(content).digest() + content).decode()
+        lines = [text[start : start + LINE] for start in range(0, len(text), LINE)]
+        note = "This file holds a private key. Do not edit it."
+        return _as_file({"format": FORMAT, "note": note, "content": [BEGIN, *lines, END]})
+
+    def packed_for_old_release(self) -> bytes:
+        """Release 0.3.0 ignores the checksum, and later ones verify it. Raises SetupError."""
         if self.pool_name:
-            body |= {"format": FORMAT, "pool_name": self.pool_name}
-        body |= {"conf": self.conf} | {name: pem.decode("latin-1") for name, pem in pems.items()}
-        return json.dumps(body, indent=1).encode() + b"\n"
+            raise SetupError("release 0.3.0 cannot run a pool with a name; upgrade that machine")
+        body = self._body(OLD_FORMAT)
+        return _as_file(body | {"sha256": _checksum_of(body)})
+
+    def _body(self, number: int) -> dict[str, Any]:
+        pems = {name: getattr(self.identity, name).decode("latin-1") for name in PEMS}
+        body = {"format": number, "host": self.host, "purpose": self.purpose.value}
+        return body | {"conf": self.conf} | pems
+
+
+def _as_file(body: dict[str, Any]) -> bytes:
+    packed = json.dumps(body, indent=1).encode() + b"\n"
+    if len(packed) > LARGEST_FILE:
+        raise SetupError("hadelect.conf is too large to be carried; move a part of it to config.d")
+    return packed
+
+
+def _checksum_of(body: dict[str, Any]) -> str:
+    return hashlib.sha256(json.dumps(body, sort_keys=True).encode()).hexdigest()
+
+
+class _Damaged(Exception):
+    """The text is the cause."""
 
 
 def read_parcel(path: Path) -> Parcel:
     """Raises SetupError."""
     try:
-        body = json.loads(read_file(path))
-        if body["format"] > FORMAT:
-            raise SetupError(f"{path} is of a newer release; install that one here, too")
-        identity = Identity(*(body[name].encode("latin-1") for name in ("cert", "key", "ca")))
-        name = body["pool_name"] + "" if body["format"] == FORMAT else ""
-        host, purpose = body["host"] + "", Purpose(body["purpose"])
-        parcel = (
-            Parcel(host, purpose, body["conf"] + "", identity, name) if is_valid(name) else None
-        )
+        text = read_file(path)
     except OSError as error:
         raise SetupError(f"{path} cannot be read ({error.strerror})") from error
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        parcel = None
-    if parcel is None or not parcel.identity.is_whole_for(parcel.host):
+    except ValueError:
+        size = f"{LARGEST_FILE // 2**20} MB"
+        raise SetupError(f"{path} is larger than {size}; is it the right file?") from None
+    try:
+        body = _body_of(text)
+        if body["format"] > FORMAT:
+            raise SetupError(f"{path} is of a newer release; install that one here, too")
+        return _parcel_of(body)
+    except _Damaged as cause:
         raise SetupError(
-            f"{path} is damaged, or no file of `{HADELECT} init` or `{HADELECT} certs`; copy it"
-            " again"
+            f"{path} is damaged: {cause}. Copy it again, or write a new one with"
+            f" `{HADELECT} certs issue HOST` where the first init ran"
+        ) from None
+
+
+def _body_of(text: str) -> dict[str, Any]:
+    """Return the content, in whichever format it is. Raises _Damaged."""
+    if not text.strip():
+        raise _Damaged("it is empty")
+    body = _object_in(text)
+    is_plain = body is not None and body["format"] != FORMAT
+    if not is_plain and (BEGIN in text or END in text):
+        body = _object_in(_between_marks(text))
+    if body is None:
+        raise _Damaged(
+            f"it is cut off, its lines were broken, or neither `{HADELECT} init` nor"
+            f" `{HADELECT} certs` has written it"
         )
-    return parcel
+    return body
+
+
+def _between_marks(text: str) -> str:
+    """Return the content of a file of format 3. Raises _Damaged."""
+    if text.count(BEGIN) > 1:
+        raise _Damaged("it holds more than one carried file")
+    _, begin, rest = text.partition(BEGIN)
+    block, end, _ = rest.partition(END)
+    if not (begin and end):
+        raise _Damaged(f"its {'end' if begin else 'beginning'} is cut off")
+    try:
+        decoded = base64.b64decode(re.sub(r"[^A-Za-z0-9+/=]+", "", block), validate=True)
+    except ValueError:
+        decoded = b""
+    checksum, content = decoded[:CHECKSUM_BYTES], decoded[CHECKSUM_BYTES:]
+    if checksum != hashlib.sha256(content).digest():
+        raise _Damaged("its checksum is wrong, so it was edited or a part is missing")
+    return content.decode("latin-1")
+
+
+def _object_in(text: str) -> dict[str, Any] | None:
+    """Return None unless the text is a JSON object that has a format number."""
+    try:
+        body = json.loads(text)
+    except (ValueError, RecursionError):
+        return None
+    return body if isinstance(body, dict) and isinstance(body.get("format"), int) else None
+
+
+def _parcel_of(body: dict[str, Any]) -> Parcel:
+    """Raises _Damaged."""
+    checksum = body.pop("sha256", None)
+    if not all(isinstance(value, str | int) for value in body.values()):
+        raise _Damaged("it has a part that is no text")
+    if checksum is not None and checksum != _checksum_of(body):
+        raise _Damaged("its checksum is wrong, so it was edited")
+    host, purpose, conf = (_text_of(body, name, "utf-8") for name in ("host", "purpose", "conf"))
+    name = "" if body["format"] == OLD_FORMAT else _text_of(body, "pool_name", "utf-8")
+    pems = (_text_of(body, pem, "latin-1").encode("latin-1", "surrogateescape") for pem in PEMS)
+    identity = Identity(*pems)
+    if purpose not in {one.value for one in Purpose} or not is_valid(name):
+        raise _Damaged("its purpose or the name of its pool is not valid")
+    if not identity.is_whole_for(host):
+        raise _Damaged("its host, key, certificate and authority do not belong together")
+    return Parcel(host, Purpose(purpose), conf, identity, name)
+
+
+def _text_of(body: dict[str, Any], name: str, encoding: str) -> str:
+    """Return a part that can be written to a file in this encoding. Raises _Damaged."""
+    text = body.get(name)
+    if not isinstance(text, str):
+        raise _Damaged(f'its part "{name}" is missing')
+    try:
+        text.encode(encoding, "surrogateescape")
+    except UnicodeError:
+        raise _Damaged(f'its part "{name}" has a character that is not valid') from None
+    return text

@@ -1,5 +1,6 @@
 """From `hadelect init` to a proven pool with TLS, and what `hadelect certs` does to it later."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -34,6 +35,11 @@ def carried(first: Host, host: Host) -> str:
     return str(first.config.parent / f"carry/{host.address}.json")
 
 
+def states(host: Host) -> list[str]:
+    rows = json.loads(typed(host, "certs", "list", "--format", "json"))
+    return [row["state"] for row in rows if row["kind"] == "in use"]
+
+
 def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
     lab = build(Pool("majority", hosts=4, servers=1, preset=""))
     (first, second, witness, newcomer), (client,) = lab.hosts, lab.servers
@@ -54,8 +60,10 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
     init(client, "--from", carried(first, client))
     ends = second.metric(EXPIRY)
     typed(first, "certs", "renew", "--days", "4000")
+    assert states(first) == ["current", "not_installed", "not_installed"]
     for host in (second, witness, client):
         typed(host, "certs", "install", carried(first, host))
+    assert states(first) == ["current"] * 3
     assert all(host.metric(EXPIRY) > ends for host in (first, second, witness))
     assert typed(client, "leader").strip() == before.member
 
@@ -67,6 +75,11 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
     until(newcomer.status, STARTS, newcomer.tail)
     typed(first, "member", "add", newcomer.name)
     status_ok(lab.hosts)
+    shutil.rmtree(first.config.parent / "tls/issued")  # Only the agreed list has the newcomer now.
+    assert states(first) == ["current"] * 4
+    typed(first, "certs", "renew")
+    typed(newcomer, "certs", "install", carried(first, newcomer))
+    assert states(first) == ["current", "not_installed", "not_installed", "current"]
     assert lab.ran().pid == before.pid
     lab.never_two()
 

@@ -3,12 +3,17 @@
 import io
 import json
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
 
 from hadelect.cli.main import cli
+from hadelect.setup import certificates
+from hadelect.setup.certificates import Authority, Identity
 
 MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
 WITNESS = ("--witness", "10.77.0.3")
@@ -46,9 +51,28 @@ class Machine:
         return {path: (path.read_bytes(), path.stat().st_ino) for path in found}
 
 
+def authority_of(machine: Machine) -> Authority:
+    return Authority.of(
+        *((machine.etc / "tls" / name).read_bytes() for name in ("ca.pem", "ca-key.pem"))
+    )
+
+
+@contextmanager
+def days_from_now(days: float) -> Iterator[None]:
+    """Certificates that are made in this block are dated so."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(certificates, "_now", lambda: datetime.now(UTC) + timedelta(days=days))
+        yield
+
+
+def expired(machine: Machine) -> Identity:
+    with days_from_now(-10):
+        return authority_of(machine).issue(["127.0.0.1"], 5)
+
+
 @pytest.fixture(autouse=True)
 def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
-    """`init` knocks at every member. Only what a test has started and put in here is reached."""
+    """`init` and `certs` call every member. Only what a test has put in here is reached."""
     allowed, connect = set(), socket.create_connection
 
     def only_allowed(address: tuple[str, int], *more: object) -> socket.socket:

@@ -1,8 +1,11 @@
 """`hadelect certs` on the files; tests/e2e/test_setup.py has it under a running pool."""
 
 import json
+import os
+import shutil
 import stat
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,9 +13,18 @@ import pytest
 from hadelect.config.load import load
 from hadelect.runtime.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
-from hadelect.setup.parcel import read_parcel
+from hadelect.setup.certificates import Authority, Identity, certificates_in, is_of_client, names_of
+from hadelect.setup.parcel import Parcel, Purpose, read_parcel
 from hadelect.setup.pool import settings_in
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+from tests.setup.conftest import (
+    MEMBERS,
+    PROGRAM,
+    WITNESS,
+    Machine,
+    authority_of,
+    days_from_now,
+    expired,
+)
 
 
 @pytest.fixture
@@ -134,3 +146,115 @@ def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path)
     trial.etc.symlink_to(first.etc)
     assert "outside --root" in trial.init(*PROGRAM, *MEMBERS, "--force", code=1).stderr
     assert first.files() == before
+
+
+# -- renew forgets nobody ------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("host", ["10.77.0.4", "fd77:0::4"])
+def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
+    """The administrator is told, because such a machine may as well have left the pool."""
+    first.certs("issue", host, "--days", 10)
+    shutil.rmtree(first.etc / "carry")
+    assert "is in no list" in first.certs("renew").stdout
+    assert min(days_left(first).values()) > 1000
+    parcels = [read_parcel(path) for path in first.etc.glob("carry/*")]
+    assert len(parcels) == 3
+    assert not any(is_of_client(certificates_in(one.identity.cert)[0]) for one in parcels)
+
+
+def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
+    first.certs("issue", "10.77.0.4", "--witness")
+    before = read_parcel(first.etc / "carry/10.77.0.4.json")
+    first.certs("renew")
+    after = read_parcel(first.etc / "carry/10.77.0.4.json")
+    assert after.identity != before.identity
+    assert replace(after, identity=before.identity) == before
+
+
+def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machine):
+    text = first.conf.read_text()
+    first.conf.write_text(text.replace("10.77.0.2:41450", "10.88.0.2:41450"))
+    first.certs("issue", "10.77.0.2")
+    first.conf.write_text(text.replace("10.77.0.2", "10.77.0.5"))
+    first.certs("renew")
+    cert = certificates_in(read_parcel(first.etc / "carry/10.77.0.2.json").identity.cert)[0]
+    assert names_of(cert) == ["10.77.0.2", "10.88.0.2"]
+
+
+@pytest.mark.parametrize("name", ["issued/10.77.0.2.pem", "ca.pem", "ca-key.pem"])
+@pytest.mark.parametrize("size", [100, 2**32])
+def test_a_damaged_or_huge_file_is_named(first: Machine, name: str, size: int):
+    key = (first.etc / "tls/key.pem").read_bytes()
+    os.truncate(first.etc / "tls" / name, size)
+    assert str(first.etc / "tls" / name) in first.certs("renew", code=1).stderr
+    assert (first.etc / "tls/key.pem").read_bytes() == key
+
+
+@pytest.mark.parametrize("command", [("renew",), ("issue", "10.77.0.2")])
+def test_the_old_format_can_be_asked_for(first: Machine, command):
+    first.certs(*command, "--old-format")
+    assert json.loads((first.etc / "carry/10.77.0.2.json").read_text())["format"] == 1
+
+
+# -- install keeps what works --------------------------------------------------------------------
+
+
+def install(machine: Machine, identity: Identity, code: int = 0) -> str:
+    """A refusal changes nothing, and names the file."""
+    file = machine.root.with_name("carried.json")
+    host = names_of(certificates_in(identity.cert)[0])[0]
+    file.write_bytes(Parcel(host, Purpose.MEMBER, "", identity).packed())
+    before, result = machine.files(), machine.certs("install", file, code=code)
+    if code:
+        assert machine.files() == before
+        assert str(file) in result.stderr
+    else:
+        assert read_and_try(load(machine.conf).tls, "127.0.0.1").cert == identity.cert
+    return result.output
+
+
+def test_a_certificate_that_is_not_valid_now_is_not_installed(first: Machine):
+    with days_from_now(10):
+        early = authority_of(first).issue(["127.0.0.1"])
+    assert "clock says" in install(first, early, code=1)
+    assert "clock says" in install(first, expired(first), code=1)
+
+
+def test_a_member_gets_no_clients_certificate(first: Machine):
+    of_client = authority_of(first).issue(["127.0.0.1"], is_client=True)
+    assert "for a client" in install(first, of_client, code=1)
+
+
+def test_a_certificate_must_name_the_replication_daemon(first: Machine):
+    first.conf.write_text(first.conf.read_text().replace("127.0.0.1:41450", "127.0.0.2:41450"))
+    assert "127.0.0.2" in install(first, authority_of(first).issue(["127.0.0.1"]), code=1)
+    install(first, authority_of(first).issue(["127.0.0.1", "127.0.0.2"]))
+
+
+def test_one_certificate_for_all_members_does_not_hide_a_wrong_file(first: Machine):
+    install(first, authority_of(first).issue(["10.77.0.2", "127.0.0.1"]))
+    assert "is for 10.77.0.2" in install(first, authority_of(first).issue(["10.77.0.2"]), code=1)
+
+
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("")])
+def test_install_mends_a_lost_certificate(first: Machine, damage):
+    damage(first.etc / "tls/cert.pem")
+    install(first, authority_of(first).issue(["10.77.0.2"]), code=1)
+    install(first, authority_of(first).issue(["127.0.0.1"]))
+
+
+def test_a_change_of_the_authority_goes_only_forwards(first: Machine):
+    stale, old = authority_of(first).issue(["127.0.0.1"]), authority_of(first).trusted
+    with days_from_now(0.5):
+        new = Authority.new("next")
+    install(first, replace(new, trusted=old + new.trusted).issue(["127.0.0.1"]))
+    assert "newest authority" in install(first, stale, code=1)
+    install(first, new.issue(["127.0.0.1"]))
+
+
+def test_install_needs_no_right_to_write_beside_the_configuration(first: Machine, monkeypatch):
+    access, changed = os.access, first.etc.stat().st_mtime_ns
+    monkeypatch.setattr(os, "access", lambda path, mode: path != first.etc and access(path, mode))
+    install(first, authority_of(first).issue(["127.0.0.1"]))
+    assert first.etc.stat().st_mtime_ns == changed

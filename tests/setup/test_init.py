@@ -1,17 +1,20 @@
 """`hadelect init`: what it chooses, writes and refuses."""
 
-import errno
 import json
 import os
+import socket
 import stat
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from hadelect.config.load import load
-from hadelect.setup import conf, installation
+from hadelect.setup import conf, installation, layout
 from hadelect.setup.parcel import read_parcel
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+from hadelect.supervisor import netlink
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
 
 
 @pytest.mark.full
@@ -55,15 +58,11 @@ def test_keys_are_secret_and_the_authoritys_stays_here(machine: Machine):
     machine.init(*PROGRAM, *MEMBERS, *WITNESS)
     parcels = sorted(machine.etc.glob("carry/*"))
     assert [path.name for path in parcels] == ["10.77.0.2.json", "10.77.0.3.json"]
-    secrets = [path for path, (content, _) in machine.files().items() if b"PRIVATE KEY" in content]
-    assert sorted(secrets) == [
-        *parcels,
-        machine.etc / "tls/ca-key.pem",
-        machine.etc / "tls/key.pem",
-    ]
-    assert {stat.S_IMODE(path.stat().st_mode) for path in secrets} == {0o600}
+    keys = [path for path, (content, _) in machine.files().items() if b"PRIVATE KEY" in content]
+    assert sorted(keys) == [machine.etc / "tls/ca-key.pem", machine.etc / "tls/key.pem"]
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (*keys, *parcels)} == {0o600}
     authority = (machine.etc / "tls/ca-key.pem").read_text().splitlines()[2]
-    assert not any(authority in path.read_text() for path in parcels)
+    assert not any(authority in repr(read_parcel(path)) for path in parcels)
 
 
 def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: Machine):
@@ -103,26 +102,6 @@ def test_the_authority_is_never_replaced(machine: Machine):
     assert machine.files() == before
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-@pytest.mark.parametrize("failing", ["fsync", "replace"])
-def test_an_error_leaves_nothing_half_written(machine: Machine, monkeypatch, failing, is_first):
-    if not is_first:
-        machine.init(*PROGRAM, *MEMBERS)
-    before, calls = machine.files(), []
-    real = getattr(os, failing)
-
-    def full_at_the_third(*arguments):
-        calls.append(arguments)
-        if len(calls) == 3:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        return real(*arguments)
-
-    monkeypatch.setattr(f"os.{failing}", full_at_the_third)
-    assert "No space" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
-    assert machine.files() == before
-    assert machine.root.exists() != is_first
-
-
 def test_on_a_terminal_it_asks(machine: Machine):
     machine.init(typed="lsf\n/bin/sleep 9876\n127.0.0.1, 10.77.0.2\n10.77.0.3\n\n")
     assert load(machine.conf).arbitration == "majority"
@@ -143,6 +122,8 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
         (("--witness", "10.77.0.2"), "named twice"),
         (("--address", "10.77.0.100"), "10.0.0.100/24"),
         (("--address", "10.77.0.0/24"), "no address of a machine"),
+        (("--address", "10.77.0.2/24"), "is the address of 10.77.0.2"),
+        ((*WITNESS, "--address", "10.77.0.3/24"), "is the address of 10.77.0.3"),
         (("--state", "jobs"), "full path"),
         (("--set", "HAD_LEASE_DURATION=soon"), "must be seconds"),
         (("--set", "had_arbitration = none"), "init chooses this"),
@@ -154,9 +135,91 @@ def test_a_mistake_writes_nothing(machine: Machine, options, said):
     assert not machine.root.exists()
 
 
-def test_an_error_of_the_check_is_in_the_exit_code(machine: Machine):
-    printed = machine.init(*PROGRAM, *MEMBERS, "--address", "10.77.0.2/24", code=2).stdout
-    assert "is the address of 10.77.0.2:51450" in printed
+def commands(report: dict) -> list[str]:
+    return [command for step in report["steps"] for command in step["commands"]]
+
+
+def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, tmp_path: Path):
+    """The steps come when the same command is run after the correction."""
+    hook = tmp_path / "hook"
+    options = (*PROGRAM, *MEMBERS, "--set", f"HAD_POST_STOP={hook}")
+    report = json.loads(machine.init(*options, "--format", "json", code=2).stdout)
+    assert str(hook) in report["check"]["errors"][0]
+    assert report["steps"]
+    assert not commands(report)
+    assert "ca-key.pem" in machine.init(*options, code=2).stdout
+    hook.symlink_to("/bin/true")
+    assert any("10.77.0.2.json" in command for command in commands(machine.report(*options)))
+
+
+def test_only_the_machine_with_the_authoritys_key_is_told_to_back_it_up(machine, parcel, tmp_path):
+    assert f"Back up {machine.etc}/tls/ca-key.pem" in machine.init(*PROGRAM, *MEMBERS).stdout
+    assert "Back up" not in Machine(tmp_path / "other").init("--from", parcel).stdout
+
+
+def test_every_user_may_read_the_configuration(machine: Machine):
+    before = os.umask(0o077)
+    try:
+        machine.init(*PROGRAM, *MEMBERS)
+    finally:
+        assert os.umask(before) == 0o077
+    modes = [stat.S_IMODE(path.stat().st_mode) for path in (machine.etc, machine.conf)]
+    assert modes == [0o755, 0o644]
+
+
+@pytest.mark.parametrize(("mode", "top"), [("1", "/home/ann"), ("0", "/home/ann"), ("1", "/opt")])
+def test_selinux_and_a_home_directory(machine: Machine, monkeypatch, tmp_path, mode, top):
+    warns = mode == "1" and top != "/opt"
+    (tmp_path / "enforce").write_text(mode)
+    monkeypatch.setattr(layout, "SELINUX_MODE", tmp_path / "enforce")
+    monkeypatch.setattr("sys.executable", f"{top}/venv/bin/python")
+    assert len(machine.report(*PROGRAM, *MEMBERS, "--dry-run")["warnings"]) == warns
+
+
+# -- the service address -------------------------------------------------------------------------
+
+
+@pytest.fixture
+def names(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The name server's table."""
+    table = {"cm2": "10.77.0.2", "login": "10.77.0.3"}
+
+    def look_up(name: str, *_: object, **__: object) -> list:
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (table.get(name, name), 0))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    return table
+
+
+@pytest.mark.parametrize("owner", ["cm2", "login"])
+def test_the_address_behind_a_members_name_is_refused(machine: Machine, names, owner: str):
+    options = ("--members", "127.0.0.1,cm2", "--witness", "login", "--force")
+    refusal = machine.init(*PROGRAM, *options, "--address", f"{names[owner]}/24", code=1).stderr
+    assert f"is the address of {owner}" in refusal
+    assert not machine.root.exists()
+
+
+def test_a_later_machine_looks_the_names_up_itself(machine: Machine, names, tmp_path: Path):
+    machine.init(*PROGRAM, "--members", "127.0.0.1,cm2", "--address", "10.77.0.100/24")
+    machine.certs("issue", "127.0.0.1")
+    names["cm2"], other = "10.77.0.100", Machine(tmp_path / "other")
+    refusal = other.init("--from", machine.etc / "carry/127.0.0.1.json", code=1).stderr
+    assert "is the address of cm2" in refusal
+
+
+@pytest.mark.parametrize(
+    ("has", "code"),
+    [
+        ({"10.77.0.1": True}, 1),
+        ({"10.77.0.1": False}, 0),
+        ({"10.77.0.1": True, "10.77.0.9": True}, 0),
+    ],
+)
+def test_this_machines_own_address_behind_a_name_for_loopback(machine, monkeypatch, has, code):
+    """An address that hadelect or a script has added beside the machine's own is no mistake."""
+    found = [SimpleNamespace(ip=socket.inet_aton(ip), is_fixed=has[ip]) for ip in has]
+    monkeypatch.setattr(netlink, "addresses", lambda: found)
+    machine.init(*PROGRAM, *MEMBERS, "--address", "10.77.0.1/24", "--dry-run", code=code)
 
 
 # -- the file that is carried --------------------------------------------------------------------
@@ -180,25 +243,31 @@ def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_
     assert not other.report("--from", parcel)["changed"]
 
 
-@pytest.mark.full
-@pytest.mark.parametrize(
-    ("change", "said"),
-    [
-        (lambda text: text[:-200], "damaged"),
-        (lambda _: "[]", "damaged"),
-        (lambda text: json.dumps(json.loads(text) | {"host": "10.77.0.2"}), "damaged"),
-        (lambda text: json.dumps(json.loads(text) | {"conf": None}), "damaged"),
-        (lambda text: json.dumps(json.loads(text) | {"format": 3}), "newer release"),
-        (lambda text: json.dumps(json.loads(text) | {"format": 2}), "damaged"),
-        (lambda text: json.dumps(json.loads(text) | {"format": 2, "pool_name": "../x"}), "damaged"),
-    ],
-)
-def test_a_damaged_one_is_refused(machine: Machine, parcel: Path, change, said):
-    parcel.write_text(change(parcel.read_text()))
-    assert said in machine.init("--from", parcel, "--force", code=1).stderr
+def test_a_damaged_one_changes_nothing(machine: Machine, parcel: Path):
+    """test_parcel.py has the kinds of damage."""
+    parcel.write_text(parcel.read_text()[:-200])
+    before = machine.files()
+    assert f"{parcel} is damaged" in machine.init("--from", parcel, "--force", code=1).stderr
+    assert f"{parcel} is damaged" in machine.certs("install", parcel, code=1).stderr
+    assert machine.files() == before
 
 
 def test_that_of_another_machine_is_refused(machine: Machine):
     machine.init(*PROGRAM, *MEMBERS)
     wrong = machine.etc / "carry/10.77.0.2.json"
     assert "is not 10.77.0.2" in machine.init("--from", wrong, "--force", code=1).stderr
+
+
+def test_that_of_a_client_does_not_replace_a_members_key(machine: Machine):
+    machine.init(*PROGRAM, *MEMBERS)
+    machine.certs("issue", "10.77.0.9", "--client")
+    before, wrong = machine.files(), machine.etc / "carry/10.77.0.9.json"
+    assert "for a client" in machine.init("--from", wrong, "--force", code=1).stderr
+    assert machine.files() == before
+
+
+def test_an_expired_one_does_not_replace_a_members_key(machine: Machine, parcel: Path):
+    parcel.write_bytes(replace(read_parcel(parcel), identity=expired(machine)).packed())
+    before = machine.files()
+    assert "clock says" in machine.init("--from", parcel, "--force", code=1).stderr
+    assert machine.files() == before

@@ -171,10 +171,12 @@ def test_a_later_machine_refuses_what_its_own_pools_have(machine: Machine, parce
     assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
 
 
-def test_earlier_releases_refuse_only_the_file_of_a_named_pool(machine: Machine, parcel: Path):
-    machine.init(*POOL)
-    files = (machine.etc / "carry/10.77.0.2.json", parcel)
-    assert [json.loads(path.read_text())["format"] for path in files] == [1, 2]
+def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: Machine, parcel: Path):
+    """It would install the file as its only pool."""
+    assert json.loads(parcel.read_text())["format"] > 1
+    machine.run(
+        "--pool-name", "b", "certs", "renew", "--old-format", "--config", conf(machine, "b"), code=1
+    )
 
 
 # -- units ---------------------------------------------------------------------------------------

@@ -1,0 +1,45 @@
+"""Finds out which certificate a running daemon uses. Its files prove nothing: it may not have
+read them, and a file to carry may never have arrived.
+
+In TLS 1.3 a server shows its certificate before it misses ours, so this needs no key. Nothing is
+verified, because an expired or foreign certificate is just what the administrator must see.
+"""
+
+import socket
+import ssl
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+
+from hadelect.config import own_entry
+from hadelect.config.model import Address
+from hadelect.runtime.net.knock import HTTP2
+from hadelect.setup.certificates import Certificate, certificate_of
+
+SECONDS = 3.0  # A machine that is off delays the command by this time.
+
+
+def certificates_in_use(daemons: Iterable[Address]) -> dict[Address, Certificate | None]:
+    """Ask all daemons at once. A daemon that shows no certificate has None."""
+    asked = list(dict.fromkeys(daemons))
+    addresses = own_entry.resolve_within_limit({daemon.host for daemon in asked})
+
+    def ask(daemon: Address) -> Certificate | None:
+        shown = (_shown_at(ip, daemon.port) for ip in sorted(addresses.get(daemon.host, ())))
+        return next(filter(None, shown), None)
+
+    with ThreadPoolExecutor(len(asked) or 1) as threads:
+        return dict(zip(asked, threads.map(ask, asked), strict=True))
+
+
+def _shown_at(ip: str, port: int) -> Certificate | None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols([HTTP2])
+    try:
+        with (
+            socket.create_connection((ip, port), SECONDS) as plain,
+            context.wrap_socket(plain) as secured,
+        ):
+            return certificate_of(secured.getpeercert(binary_form=True) or b"")
+    except OSError:
+        return None
