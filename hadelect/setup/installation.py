@@ -47,7 +47,7 @@ class Installation:
     @property
     def steps(self) -> list[Step]:
         """Members that cannot work with the new files stop before anything else is done."""
-        return [*self.precautions, *self.next_steps]
+        return [*steps.stop(self.running), *self.next_steps, *filter(None, [self.backup])]
 
     @property
     def precautions(self) -> list[Step]:
