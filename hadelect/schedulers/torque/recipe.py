@@ -63,11 +63,15 @@ HAD_SCHEDULER   = torque
 # No --ha: hadelect starts only one pbs_server.
 HAD_CONTROLLEE  = PBS_SERVER
 PBS_SERVER      = {self.program}
-PBS_SERVER_ARGS = -D -d {self._home}
+PBS_SERVER_ARGS = -D -d {self._quoted("")}
 # If `qterm` has failed, pbs_server refuses jobs for this long, and is then killed.
 PBS_SERVER_STOP_TIMEOUT = 15
 PBS_SERVER_START_GRACE  = 120
 {guard_lines(guard)}"""
+
+    def _quoted(self, name: str | Path) -> str:
+        """Return this path below PBS_HOME as one word of a command."""
+        return shlex.quote(str(self._home / name))
 
     def preparations(self, pool: Pool) -> list[Step]:
         """These steps do no harm while the old pbs_server runs."""
@@ -80,13 +84,13 @@ PBS_SERVER_START_GRACE  = 120
                 steps.append(Step(text))
             hosts.insert(0, name or "NAME")
             steps.append(_as_manager(hosts[0]))
-        config = self._file("mom_priv/config")
+        config = self._quoted("mom_priv/config")
         lines = " ".join(f"'$pbsserver {host}{self._port}'" for host in hosts)
         tell_mom = (
             f"sed -i '/^$pbsserver/d' {config}; printf '\\n%s' {lines} '' >> {config}",
             RELOAD_MOM,
         )
-        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._file('torque.cfg')}"
+        retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._quoted('torque.cfg')}"
         return [
             *steps,
             Step("On every compute node, let pbs_mom report to each head node:", tell_mom),
@@ -136,16 +140,13 @@ PBS_SERVER_START_GRACE  = 120
     def handback(self, pool: Pool) -> list[str]:
         return [RESTART_TRQAUTHD, *super().handback(pool), f"systemctl restart {_starter()}"]
 
-    def _file(self, name: str) -> str:
-        return shlex.quote(str(self._home / name))
-
     def _wanted_servers(self, pool: Pool) -> list[str]:
         if pool.address:
             return [name_of(str(pool.address.interface.ip)) or "NAME"]
         return [entry.host for entry in pool.members]
 
     def _name_servers(self, hosts: list[str]) -> str:
-        return f"echo {','.join(host + self._port for host in hosts)} > {self._file(SERVER_NAME)}"
+        return f"echo {','.join(host + self._port for host in hosts)} > {self._quoted(SERVER_NAME)}"
 
     def _server_name_of_heads(self, pool: Pool) -> list[Step]:
         """Another name for the same address will do."""
