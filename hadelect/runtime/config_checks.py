@@ -34,7 +34,7 @@ from hadelect.runtime.net import tls
 from hadelect.runtime.store import Store, StoreError, preview
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
-from hadelect.schedulers.table import background_warnings, service_of, wrong_module
+from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 
 
 class Refusal(Enum):
@@ -279,6 +279,12 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     return [one.text for one in found]
 
 
+def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:
+    """These are only warnings, because the pool may have run with them. No daemon looks at them."""
+    config = subject.config
+    return program_of(config.controllee).conflicts(config) if subject.is_here else ()
+
+
 # --- STATE_FILE ---
 
 
@@ -329,9 +335,12 @@ CHECKS = (
     Check(_of_config(place_warnings)),
     Check(address_trouble),
     Check(obstacles_to_serving),
+    Check(conflicts_of_scheduler),
     Check(_of_config(missing_guard)),
     Check(_if_replicated(state_of_others)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
 # The steps that `init` prints remove the obstacles, such as the scheduler's own unit.
-INIT_CHECKS = tuple(check for check in CHECKS if check.find is not obstacles_to_serving)
+INIT_CHECKS = tuple(
+    check for check in CHECKS if check.find not in {obstacles_to_serving, conflicts_of_scheduler}
+)

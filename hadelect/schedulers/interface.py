@@ -71,6 +71,10 @@ class Program:
         """Return what is allowed, but could be better."""
         return ()
 
+    def conflicts(self, config: Config) -> Iterable[str]:
+        """Return what in its own configuration breaks this pool. Each text has its remedy."""
+        return ()
+
     @staticmethod
     def advice_on_manager(start: str) -> str:
         """Return what harm the manager does that this <X>_START tells, or "" if none is known."""
