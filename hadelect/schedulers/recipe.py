@@ -93,6 +93,10 @@ SCHEDULER_ARGS = {self._arguments}
 
     # --- What the administrator does ---
 
+    def state_move(self, pool: Pool) -> list[str]:
+        """Return the lines that say how its state gets a directory of its own."""
+        return []
+
     def preparations(self, pool: Pool) -> list[Step]:
         """Return what `init` asks for before `activate`, while the scheduler still runs."""
         return self.hindrances(pool)

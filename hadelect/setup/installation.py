@@ -182,4 +182,5 @@ def _require_own_directory(pool: Pool, scheduler: Recipe) -> None:
         raise SetupError(
             f"{text}; move the scheduler's state to a directory of its own, name that directory in"
             f" {scheduler.state_option}, and run `{HADELECT} init` again on the first machine"
+            + "".join(f"\n{line}" for line in scheduler.state_move(pool))
         )
