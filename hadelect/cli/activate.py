@@ -319,9 +319,7 @@ class ThisMachine:
             for number, handler in zip((signal.SIGINT, signal.SIGTERM), interrupts, strict=True):
                 signal.signal(number, handler)
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
-        lines = [
-            f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"
-        ]
+        lines = [f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"]
         if changes:
             lines += ["until then, this machine's clients need one change.", *_in_lines(changes)]
         return "\n".join(lines)

@@ -86,7 +86,7 @@ def slurmctld(home: Path, text: str) -> ControlleeSpec:
         ("StateSaveLocation=/a\nInclude missing.conf", None),
         ("Include slurm.conf", None),
         ("StateSaveLocation=relative", None),
-        ("StateSaveLocation=/a\0", None),
+        ("StateSaveLocation=/a\1", None),
     ],
 )
 def test_where_slurmctld_keeps_its_state(tmp_path: Path, text: str, place: str | None) -> None:

@@ -212,6 +212,7 @@ def test_which_nodes_are_touched_after_a_repair(head):
 
 
 def test_the_line_is_advised_and_must_fit_the_program(head):
+    head.write("slurm.conf", f"{CONF}MessageTimeout=30\nUnkillableStepTimeout=150\n")
     config = head.config
     assert not [*wrong_module(config), *advice_on(config)]
     assert "HAD_SCHEDULER = slurm" in next(advice_on(replace(config, scheduler="")))

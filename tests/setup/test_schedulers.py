@@ -1,6 +1,7 @@
 """What `hadelect init` reads in each scheduler's own files."""
 
 import os
+import socket
 import subprocess
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from hadelect.setup.pool import settings_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
 from tests.setup.conftest import WITNESS, Machine
 
+HOST = socket.gethostname().partition(".")[0]
 ADDRESS = ("--address", "10.0.0.100/24")
 
 
@@ -88,7 +90,7 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path)
     assert "Mount it, unless" in report["steps"][1]["text"]
     config = load(machine.conf)
     assert (config.replication, config.lock_file) == (None, home / "hadelect.lock")
-    assert "SlurmctldHost=127.0.0.1,10.77.0.2(10.0.0.100)" in commands(report)
+    assert f"SlurmctldHost={HOST},10.77.0.2(10.0.0.100)" in commands(report)
     (drop_in,) = machine.root.glob("etc/systemd/system/*.d/*")
     assert "hadelect-replication" not in drop_in.read_text()
 
@@ -102,8 +104,10 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
 
 
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
-def test_slurm_conf_must_name_the_address(machine: Machine, address, is_advised):
+def test_slurm_conf_must_name_the_address(machine: Machine, home: Path, address, is_advised):
     machine.init("--scheduler", "slurm", "--address", f"{address}/24")
+    more = home / "more.conf"
+    more.write_text(more.read_text().replace("127.0.0.1", HOST))
     recipe, pool = recipe_of(machine)
     assert bool(recipe.hindrances(pool)) == is_advised
     assert bool(recipe.hindrances_without_pool(pool)) != is_advised

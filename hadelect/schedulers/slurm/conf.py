@@ -1,24 +1,45 @@
 """Reads slurm.conf and the options of slurmctld. `scontrol` would need a slurmctld that runs."""
 
-import glob
 import hashlib
 import os
 import re
+import stat
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
 from hadelect.schedulers.interface import is_path
+from hadelect.schedulers.slurm import syntax
 
 PACKAGED_SLURMCTLD = "/usr/sbin/slurmctld"  # Other builds have another default slurm.conf.
 PACKAGED_CONFS = (Path("/etc/slurm/slurm.conf"), Path("/etc/slurm-llnl/slurm.conf"))
 DEFAULT_STATE = "/var/spool"
 DEFAULT_SLURMD_SPOOL = "/var/spool/slurmd"
-MAX_INCLUDE_DEPTH = 10
+MAX_INCLUDE_DEPTH = 50
+MAX_INCLUDES = 10_000
+MAX_MEGABYTES = 32  # For all files together. 200,000 lines with one node each need about 20.
+MAX_PATH = 4096
 MOST_FILES = 10  # Further included files get one digest together.
 # These settings name the machine itself, so they may differ between head nodes.
 OF_THE_HOST = ("slurmctldhost", "controlmachine", "controladdr", "backupcontroller", "backupaddr")
-SETTING = re.compile(r'(\w+)\s*=\s*(?:"([^"]*)"|(\S*))')
+
+
+class ConfError(ValueError):
+    """slurm.conf cannot be read whole. The text has the file, the cause and the remedy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """The first setting of a line, and where the administrator finds it."""
+
+    name: str
+    value: str
+    file: Path
+    number: int
+
+    def __str__(self) -> str:
+        return f"`{self.name}={self.value}` ({self.file}, line {self.number})"
 
 
 def neighbours_in(settings: Mapping[str, str]) -> dict[Path, str]:
@@ -48,7 +69,7 @@ def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
 
 
 def slurm_settings(conf: Path) -> list[tuple[str, str]]:
-    """In their order, with names in lower case. Raises OSError, ValueError."""
+    """In their order, with names in lower case. Raises ConfError."""
     return SlurmConf(conf).settings
 
 
@@ -66,33 +87,100 @@ class SlurmConf:
     """slurm.conf and the files that it includes, as they were at one moment."""
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError, ValueError."""
+        """Raises ConfError."""
         self.path = path
         self.settings: list[tuple[str, str]] = []
+        self.values: dict[str, str] = {}  # Of two equal names, the last one counts.
+        self._lines: dict[str, list[Line]] = {}
         self._by_file: dict[str, list[tuple[str, str]]] = {}
         self._stamps: dict[Path, tuple[int, int]] = {}
-        self._read(path, MAX_INCLUDE_DEPTH)
-        self.values = dict(self.settings)  # Of two equal names, the last one counts.
+        self._mistake = ""
+        self._bytes = self._includes = 0
+        self._read(path, str(path), ())
 
-    def _read(self, conf: Path, depth: int) -> None:
-        if not depth or not conf.is_file():
-            raise ValueError(f"{conf} is no file, or includes itself")
-        self._stamps[conf] = _stamp(conf)
-        own = self._by_file.setdefault("slurm.conf" if conf == self.path else conf.name, [])
-        for line in _slurm_lines(conf):
-            if include := re.fullmatch(r"include\s+(\S+)", line, re.IGNORECASE):
-                self._include(conf.parent, include[1], depth - 1)
-            else:
-                found = [(key.lower(), text or word) for key, text, word in SETTING.findall(line)]
-                self.settings += found
-                own += found
+    @property
+    def mistake(self) -> str:
+        """Return why slurmctld would refuse these files, or "". Only slurmctld knows all names."""
+        if self._mistake or self.values.get("clustername"):
+            return self._mistake
+        return f"{self.path} has no ClusterName; add it, or name the right file in SLURM_CONF"
 
-    def _include(self, directory: Path, name: str, depth: int) -> None:
-        cluster = dict(self.settings).get("clustername", "%c").lower()
-        pattern = directory / name.replace("%c", cluster)
-        self._stamps[pattern.parent] = _stamp(pattern.parent)  # A wildcard may match a new file.
-        for path in sorted(glob.glob(str(pattern))) or [str(pattern)]:  # noqa: PTH207 - It is absolute.
-            self._read(Path(path), depth)
+    def lines(self, *names: str) -> list[Line]:
+        """Return the lines that begin with these names, which are given in lower case."""
+        return [line for name in names for line in self._lines.get(name, ())]
+
+    def has_word(self, name: str, word: str) -> bool:
+        """Slurm looks for such a word anywhere in the value, in any case."""
+        return word.lower() in self.values.get(name, "").lower()
+
+    def _read(self, file: Path, called: str, within: tuple[tuple[int, int], ...]) -> None:
+        """`within` has the device and the inode of each file that leads to this one."""
+        content, identity = self._content(file, called)
+        if identity in within:
+            raise ConfError(f"{called} includes itself; remove that Include line")
+        if cause := syntax.wrong_encoding(content):
+            self._note(f"Slurm cannot read {file}: {cause}")
+        own = self._by_file.setdefault("slurm.conf" if file == self.path else file.name, [])
+        for number, line in syntax.lines_of(content):
+            if include := syntax.INCLUDE.fullmatch(line):
+                self._include(include[1], file, number, (*within, identity))
+                continue
+            if not syntax.WELL_FORMED.fullmatch(line):
+                self._note(
+                    f"Slurm cannot read {file}: line {number} is not Name=value or `Include FILE`;"
+                    " correct that line"
+                )
+            written = syntax.settings_of(line)
+            for name, value in written[:1]:
+                self._lines.setdefault(name.lower(), []).append(Line(name, value, file, number))
+            found = [(name.lower(), value) for name, value in written]
+            self.settings += found
+            self.values.update(found)
+            own += found
+
+    def _note(self, mistake: str) -> None:
+        self._mistake = self._mistake or mistake
+
+    def _content(self, file: Path, called: str) -> tuple[bytes, tuple[int, int]]:
+        room = (MAX_MEGABYTES << 20) - self._bytes
+        try:
+            found = file.stat()
+            if not stat.S_ISREG(found.st_mode):
+                raise ConfError(f"{called} is not a regular file; name a file")
+            with file.open("rb") as opened:
+                content = opened.read(min(found.st_size, room) + 1)
+        except OSError as error:
+            remedy = "name the right file in SLURM_CONF" if file == self.path else "correct that"
+            raise ConfError(f"{called} cannot be read: {error.strerror}; {remedy}") from error
+        if len(content) > room:
+            raise ConfError(
+                f"{called} is too large: hadelect reads {MAX_MEGABYTES} MB of Slurm's"
+                " configuration at most; check that it is the right file"
+            )
+        self._bytes += len(content)
+        self._stamps[file] = (found.st_ino, found.st_ctime_ns)
+        return content, (found.st_dev, found.st_ino)
+
+    def _include(
+        self, name: str, parent: Path, number: int, within: tuple[tuple[int, int], ...]
+    ) -> None:
+        """A name is relative to slurm.conf. Before 23.02 it was relative to the including file."""
+        line, cluster = f"{parent}, line {number}", self.values.get("clustername", "").lower()
+        self._includes += 1
+        if len(within) > MAX_INCLUDE_DEPTH or self._includes > MAX_INCLUDES:
+            raise ConfError(
+                f"{line}: hadelect follows {MAX_INCLUDES} Include lines at most, and"
+                f" {MAX_INCLUDE_DEPTH} within each other; join some of these files"
+            )
+        if "*" in name:
+            raise ConfError(f"{line}: Slurm allows no * in Include; write one line for each file")
+        if "%c" in name and not cluster:
+            raise ConfError(f"{line}: Include has %c; put ClusterName before that line")
+        if len(name) + name.count("%c") * len(cluster) > MAX_PATH:
+            raise ConfError(f"{line}: the name after Include is too long; correct that line")
+        places = [one.parent / name.replace("%c", cluster) for one in (self.path, parent)]
+        file = next(filter(os.path.lexists, places), places[0])
+        self._read(file, f"{file} (included in {line})", within)
 
     def has_changed(self) -> bool:
         """Raises OSError."""
@@ -122,10 +210,3 @@ class SlurmConf:
 def _stamp(path: Path) -> tuple[int, int]:
     found = path.stat()
     return (found.st_ino, found.st_ctime_ns)
-
-
-def _slurm_lines(conf: Path) -> Iterator[str]:
-    """Without comments, and with continued lines joined."""
-    text = re.sub(r"(?<!\\)#.*", "", os.fsdecode(conf.read_bytes()))
-    for line in re.sub(r"\\[ \t\r]*\n", "", text).split("\n"):
-        yield re.sub(r"\\(.)", r"\1", line).strip()

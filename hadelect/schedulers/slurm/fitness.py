@@ -4,12 +4,12 @@ import contextlib
 import glob
 import os
 import re
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.schedulers.machine import account_of, closed_directory
 from hadelect.schedulers.slurm.conf import SlurmConf
+from hadelect.schedulers.slurm.controllers import controllers_in, is_primary_here, own_name
 
 PROGRAMS = ("prologslurmctld", "epilogslurmctld", "resumeprogram", "suspendprogram")
 # If the setting matches the pattern, slurmctld reads that file in the directory of slurm.conf.
@@ -19,7 +19,6 @@ BESIDE = (
     ("grestypes", ".", "gres.conf"),
     ("burstbuffertype", "lua", "burst_buffer.lua"),
 )
-CONTROLLERS = ("controlmachine", "slurmctldhost")
 
 
 def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
@@ -40,12 +39,8 @@ def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
 
 def wrong_role(conf: SlurmConf) -> Iterator[str]:
     """Slurmctld is the primary controller only on a host that the first such line names."""
-    lines = [text.partition("(")[0] for name, text in conf.settings if name in CONTROLLERS]
-    host = socket.gethostname()
-    short = host.partition(".")[0]
-    ours = {host, short, "localhost"}
-    own_line = next((line for line in lines if line in ours), lines[0] if lines else short)
-    if lines and (own_line != lines[0] or not ours.intersection(own_line.split(","))):
+    controllers, short = controllers_in(conf), own_name()
+    if controllers and not is_primary_here(controllers):
         yield (
             f"slurmctld would not be the primary controller on {short}; write one SlurmctldHost"
             f" line into {conf.path}, and name this host in it"

@@ -1,18 +1,24 @@
 """What slurm.conf and the options of slurmctld say about the slurmctld that hadelect runs."""
 
 import contextlib
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from hadelect.config.model import Config
 from hadelect.schedulers.interface import Program, StatePlace, is_path
 from hadelect.schedulers.slurm.conf import (
     DEFAULT_STATE,
-    PACKAGED_CONFS,
+    ConfError,
+    SlurmConf,
     conf_of,
     neighbours_in,
     slurm_settings,
     slurmctld_options,
 )
+from hadelect.schedulers.slurm.conflicts import advice_on, lines_in_the_way
+from hadelect.schedulers.slurm.controllers import wrong_address
+from hadelect.schedulers.slurm.installation import usual_confs
 
 
 class Slurmctld(Program):
@@ -45,6 +51,28 @@ class Slurmctld(Program):
                 f"remove -D from {self.spec.name}_ARGS: with it, slurmctld 23.11 and later ends"
                 " when `scontrol reconfigure` finds a mistake; without it, the old one goes on"
             )
+        with contextlib.suppress(ConfError):  # `conflicts` reports it.
+            if (conf := self._certain_conf()) and not conf.mistake:
+                yield from advice_on(conf)
+
+    def conflicts(self, config: Config) -> list[str]:
+        """The service reports a SlurmctldHost line that does not name this machine."""
+        try:
+            conf = self._certain_conf()
+        except ConfError as error:
+            return [str(error)]
+        if conf is None:
+            return []
+        if conf.mistake or config.service_address is None:
+            return [conf.mistake] if conf.mistake else []
+        ip = config.service_address.interface.ip
+        steps = [*wrong_address(conf, config.members, ip), *lines_in_the_way(conf, ip)]
+        return [" ".join((step.text, *step.commands)) for step in steps]
+
+    def _certain_conf(self) -> SlurmConf | None:
+        """Return None if we cannot know or may not read the file. Raises ConfError."""
+        path = conf_of(self.argv, self.environ)
+        return SlurmConf(path) if path and path.is_absolute() and os.access(path, os.R_OK) else None
 
     def own_users(self) -> list[str]:
         named = (_settings_in(conf).get("slurmuser") for conf in self.configurations())
@@ -54,7 +82,7 @@ class Slurmctld(Program):
         return dict(slurmctld_options(argv)).get("f") or environ.get("SLURM_CONF", "")
 
     def usual_configurations(self) -> list[Path]:
-        return [*PACKAGED_CONFS, Path(self.argv[0]).parent.parent / "etc/slurm.conf"]
+        return usual_confs(self.argv[0])
 
     def states_in(self, configuration: Path) -> list[Path]:
         text = _settings_in(configuration).get("statesavelocation", "")

@@ -1,123 +1,297 @@
-"""How `hadelect init` sets up slurmctld."""
+"""How `hadelect init` sets up slurmctld, and what `activate` and `deactivate` ask of slurm.conf."""
 
+import os
+import re
 import shlex
-import socket
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
-from hadelect.config.own_entry import resolve_within_limit
+from hadelect.schedulers.machine import find_tool
 from hadelect.schedulers.recipe import (
+    SYSTEM_PATH,
     Pool,
     Recipe,
     SetupError,
     Step,
     guard_lines,
     installed,
-    short_name,
 )
-from hadelect.schedulers.slurm.conf import (
-    DEFAULT_STATE,
-    PACKAGED_CONFS,
-    neighbours_in,
-    slurm_settings,
-    slurmctld_options,
-)
+from hadelect.schedulers.slurm import conflicts, controllers, installation, state_directory
+from hadelect.schedulers.slurm.conf import OF_THE_HOST, ConfError, SlurmConf, slurmctld_options
+from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
+
+# -D and -d choose the foreground or the background. The others would discard jobs at each move.
+OF_THE_UNIT, HARMFUL_OPTIONS = "Dd", "ci"
 
 
 class SlurmRecipe(Recipe):
     pool, example = "slurm", "slurm"
     needs_address = True
     unit = "slurmctld"
-    MESSAGE_TIMEOUT = 30  # Seconds: so long commands should wait for a slurmctld that moves.
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
-        super().__init__(installed("slurmctld", spec), spec)
-        beside = Path(self.program).parents[1] / "etc/slurm.conf"
-        usual = next(filter(Path.exists, (*PACKAGED_CONFS, beside)), PACKAGED_CONFS[0])
-        named = dict(slurmctld_options(spec.argv)).get("f") if spec else ""
-        self._conf = Path(named or self.environ.get("SLURM_CONF") or usual).absolute()
-        self._is_usual = self._conf == usual
-        try:
-            settings = slurm_settings(self._conf)
-        except (OSError, ValueError):
-            text = f"{self._conf} or a file that it includes cannot be read; or set SLURM_CONF"
-            raise SetupError(text) from None
-        keys = ("slurmctldhost", "controlmachine", "backupcontroller")
-        self._hosts = [value for key, value in settings if key in keys]
-        names = [name for line in self._hosts for name in line.partition("(")[0].split(",")]
+        """Raises SetupError."""
+        super().__init__(_program_of(spec), spec)
+        self._default = installation.default_conf(self.program)
+        self._unit = installation.unit_settings()
+        self._unit_conf = Path("/", self._unit.named_conf or self._default)
+        self._options, self._variables = self._as_configured(spec) if spec else self._as_it_runs()
+        named = dict(self._options).get("f") or self._variables.get("SLURM_CONF")
+        self._conf = conf = _read(Path(named or self._default).absolute())
+        present = controllers_in(conf)
+        names = [name for one in present for name in one.names]
         self.members = names if len(names) > 1 else []
-        self.state = (Path(dict(settings).get("statesavelocation", DEFAULT_STATE)),)
-        self.state_option = f"StateSaveLocation of {self._conf}"
-        self.neighbours = neighbours_in(dict(settings))
-        if len(self._hosts) > 1:
-            self.shared_because = f"{self._conf} has a backup controller"
-        self._user = dict(settings).get("slurmuser", "root")
-        timeout = dict(settings).get("messagetimeout", "")
-        self._timeout = int(timeout) if timeout.isdecimal() else 10
+        self.state = (state_directory.state_of(conf),)
+        self.state_option = f"StateSaveLocation of {conf.path}"
+        self.neighbours = state_directory.files_of_others(conf)
+        if len(present) > 1:
+            self.shared_because = f"{conf.path} has a backup controller"
+
+    # --- How hadelect starts it ---
+
+    @staticmethod
+    def _as_configured(spec: ControlleeSpec) -> tuple[list[tuple[str, str]], dict[str, str]]:
+        """The daemon does not have the variables of this shell."""
+        return list(slurmctld_options(spec.argv)), dict(spec.environment)
+
+    def _as_it_runs(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
+        """Take over the unit's settings, unless SLURM_CONF names another cluster."""
+        asked = os.environ.get("SLURM_CONF")
+        if asked and not _is_same(Path(asked), self._unit_conf):
+            options, conf = [], Path(asked).absolute()
+        else:
+            dropped = OF_THE_UNIT + HARMFUL_OPTIONS
+            options = [one for one in self._unit.options if one[0] not in dropped]
+            conf = Path("/", dict(self._unit.variables).get("SLURM_CONF") or self._default)
+        is_usual = conf == self._default and installation.is_packaged(self.program)
+        variables = {} if is_usual else {"SLURM_CONF": str(conf)}
+        tool = find_tool("squeue", self.program) or find_tool("scontrol", self.program)
+        if tool and (home := str(Path(tool).parent.resolve())) not in SYSTEM_PATH.split(":"):
+            variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
+        return options, variables
 
     def lines(self, guard: str) -> str:
-        conf = "" if self._is_usual else f"SLURMCTLD_ENVIRONMENT = SLURM_CONF={self._conf}\n"
+        words = [word for letter, value in self._options for word in (f"-{letter}", value) if word]
+        variables = [f"{name}={value}" for name, value in self._variables.items()]
+        more = f"SLURMCTLD_ARGS = {_listed(words, ' ')}\n" if words else ""
+        more += f"SLURMCTLD_ENVIRONMENT = {_listed(variables, ';')}\n" if variables else ""
         return f"""\
 # hadelect checks that users are served, and repairs Slurm's state after a crash.
 HAD_SCHEDULER  = slurm
 # No -D: in the background, slurmctld survives a `scontrol reconfigure` that finds a mistake.
 HAD_CONTROLLEE = SLURMCTLD
-SLURMCTLD      = {self.program}
-{conf}SLURMCTLD_STOP_TIMEOUT = 60
+SLURMCTLD      = {self.program.replace("$", "$(DOLLAR)")}
+{more}SLURMCTLD_STOP_TIMEOUT = 60
 SLURMCTLD_START_GRACE  = 120
 {guard_lines(guard)}"""
-
-    def hindrances(self, pool: Pool) -> list[Step]:
-        text = (
-            f"On every head node, put this into {self._conf}. No other line may name a controller;"
-            " hosts are as in `hostname -s`. The slurmctld that runs does not notice it:"
-        )
-        is_ready = self._timeout >= self.MESSAGE_TIMEOUT and self._has_host_line(pool)
-        return [] if is_ready else [Step(text, self._lines(pool))]
-
-    def clients(self, pool: Pool) -> list[Step]:
-        text = (
-            "After the cut-over, put the same lines into slurm.conf on every other machine of the"
-            " cluster, and restart slurmd:"
-        )
-        return [Step(text, self._lines(pool))]
-
-    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
-        text = f"In {self._conf}, replace the SlurmctldHost line by this one:"
-        is_moving = pool.address is not None and self._has_host_line(pool)
-        return [Step(text, (_own_host_line(),))] if is_moving else []
-
-    def clients_without_pool(self, pool: Pool) -> list[Step]:
-        text = "Put this line into slurm.conf on every other machine, and restart slurmd:"
-        return [Step(text, (_own_host_line(),))]
 
     def takeover(self, pool: Pool) -> list[str]:
         commands = super().takeover(pool)
         if pool.replicates and not pool.state[0].is_dir():
-            commands.append(
-                shlex.join(["install", "-d", "-o", self._user, "-m", "700", str(pool.state[0])])
-            )
+            commands.append(state_directory.make_directory(self._conf, pool.state[0]))
         return commands
 
-    def _lines(self, pool: Pool) -> tuple[str, ...]:
-        hosts = (
-            [f"SlurmctldHost={_names(pool)}({pool.address.interface.ip})"] if pool.address else []
+    # --- The way to the pool ---
+
+    def state_move(self, pool: Pool) -> list[str]:
+        return state_directory.how_to_move(self._conf) if pool.state == self.state else []
+
+    def preparations(self, pool: Pool) -> list[Step]:
+        conf, ip = self._conf, _ip_of(pool)
+        advice = [*conflicts.doubts(conf), *self._left_out()]
+        steps = [*(Step(f"Advice: {text}.") for text in advice), *self.hindrances(pool)]
+        if ip is not None and self._names_the_pool(ip):
+            steps += self._edit(self._missing_names(pool, ip))
+        return steps
+
+    def hindrances(self, pool: Pool) -> list[Step]:
+        """The timeouts hinder nothing. They come with the controller's line, to save an edit."""
+        conf, ip = self._conf, _ip_of(pool)
+        steps = list(conflicts.lacking_here(conf, self.environ))
+        if ip is None:
+            return [*steps, *self._without_address(pool)]
+        steps += conflicts.lines_in_the_way(conf, ip)
+        if not self._names_the_pool(ip):
+            steps += self._old_controllers(pool)
+            steps += self._edit(controllers.moving_controller(conf, pool.members, ip))
+        return steps
+
+    def clients(self, pool: Pool) -> list[Step]:
+        conf, ip = self._conf, _ip_of(pool)
+        if ip is None:
+            return []
+        if self._names_the_pool(ip):
+            timeouts = (one for name in conflicts.TIMEOUTS for one in conf.lines(name)[-1:])
+            lines = [str(controllers_in(conf)[0]), *(f"{one.name}={one.value}" for one in timeouts)]
+        else:
+            moving = controllers.moving_controller(conf, pool.members, ip)
+            lines = [str(moving), *conflicts.timeout_lines(conf)]
+        text = (
+            "After the cut-over, make the same changes to slurm.conf on every other machine of the"
+            " cluster, and restart slurmd. It then has these lines:"
         )
-        return (*hosts, f"MessageTimeout={max(self._timeout, self.MESSAGE_TIMEOUT)}")
+        return [*self._configless(str(ip)), Step(text, tuple(lines))]
 
-    def _has_host_line(self, pool: Pool) -> bool:
-        if pool.address is None:
-            return True
-        ip = str(pool.address.interface.ip)
-        listed, _, address = " ".join(self._hosts).removesuffix(")").partition("(")
-        return listed == _names(pool) and (
-            address == ip or ip in resolve_within_limit([address]).get(address, ())
+    def _names_the_pool(self, ip: Ip) -> bool:
+        is_primary = controllers.is_primary_here(controllers_in(self._conf))
+        return is_primary and controllers.has_only_address(self._conf, ip)
+
+    def _missing_names(self, pool: Pool, ip: Ip) -> Controller | None:
+        """Return a better line if the present one works here, but not on all head nodes."""
+        (present,) = controllers_in(self._conf)
+        is_short = len(present.names) < len(pool.members) and present.names != ("localhost",)
+        if is_short or controllers.UNKNOWN_NAME in str(present):
+            return controllers.moving_controller(self._conf, pool.members, ip)
+        return None
+
+    def _edit(self, controller: Controller | None) -> list[Step]:
+        conf = self._conf
+        lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
+        names = [line.partition("=")[0].lower() for line in lines[bool(controller) :]]
+        replaced = in_place_of(conf, *(OF_THE_HOST if controller else ()), *names)
+        text = f"On every head node, put this into {conf.path}{replaced}."
+        if controller:
+            is_unknown = controllers.UNKNOWN_NAME in str(controller)
+            hosts = f"Write the `hostname -s` of that machine for each {controllers.UNKNOWN_NAME}…"
+            text += f" {hosts if is_unknown else 'Each host must be as in its `hostname -s`'}."
+            text += (
+                " The slurmctld that runs does not notice it, but commands that read this file fail"
+                " until the cut-over."
+            )
+        return [Step(text, tuple(lines))] if lines else []
+
+    def _without_address(self, pool: Pool) -> list[Step]:
+        """Each head node then has a file that names only itself."""
+        if controllers.is_primary_here(controllers_in(self._conf)):
+            return []
+        text = (
+            "This pool has no service address, so slurmctld needs a file that names only its own"
+            f' machine: see "One address for all head nodes" in docs/admin/slurm.md. That file has'
+            f" this line{in_place_of(self._conf, *OF_THE_HOST)}:"
+        )
+        return [Step(text, (str(controllers.own_controller(pool.members)),))]
+
+    def _old_controllers(self, pool: Pool) -> Iterator[Step]:
+        """`activate` sees only the machines of the pool, and finds no state on a witness."""
+        primary = controllers_in(self._conf)[:1]
+        for one in controllers.strangers(self._conf, pool.members, _ip_of(pool)):
+            name = one.names[0]
+            host = f"[{one.address}]" if ":" in one.address else one.address
+            text = (
+                f"slurm.conf names {name} as a controller, and that is not known as a head node."
+                " Unless it is one, stop its slurmctld for good, just before the cut-over"
+            )
+            commands = [shlex.join(["ssh", one.address, "systemctl disable --now slurmctld"])]
+            if pool.replicates and [one] == primary:
+                text += ". Then fetch its state, on the one head node that is activated last"
+                state = self.state[0]
+                commands.append(state_directory.make_directory(self._conf, state))
+                commands.append(shlex.join(["rsync", "-a", f"{host}:{state}/", f"{state}/"]))
+            yield Step(f"{text}:", tuple(commands))
+
+    def _left_out(self) -> Iterator[str]:
+        """A variable may hold a secret, and every user may read hadelect.conf."""
+        unit = self._unit
+        if not _is_same(self._conf.path, self._unit_conf):
+            return
+        for letter in (letter for letter, _ in unit.options if letter in HARMFUL_OPTIONS):
+            yield f"hadelect leaves out -{letter} of {unit.source}, because a move could lose jobs"
+        if names := [name for name, _ in unit.variables if name not in self._variables]:
+            yield (
+                f"hadelect does not read {unit.source}; if slurmctld needs {', '.join(names)}, add"
+                " that to SLURMCTLD_ENVIRONMENT in hadelect.conf"
+            )
+
+    def _configless(self, server: str) -> list[Step]:
+        text = f"From now on, {conflicts.configless_advice(self._conf, server)}. Restart them."
+        return [Step(text)] if conflicts.is_configless(self._conf) else []
+
+    # --- The way back ---
+
+    def _conf_without_pool(self) -> SlurmConf:
+        """The unit does not have a file that only SLURMCTLD_ARGS names. Raises SetupError."""
+        is_only_ours = "f" in dict(self._options) and self.unit == SlurmRecipe.unit
+        if is_only_ours and self._unit_conf.exists():
+            other = _read(self._unit_conf)
+            if other.values["clustername"] == self._conf.values["clustername"]:
+                return other
+        return self._conf
+
+    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+        conf, ip = self._conf_without_pool(), _ip_of(pool)
+        steps = []
+        named = conf.values.get("slurmctldaddr")
+        adds_it = "slurmctldprimaryonprog" in conf.values
+        if named and not adds_it and not controllers.is_reached_here(named, pool.members, ip):
+            because = "commands go there, and not to this machine"
+            steps.append(conflicts.removal(conf.lines("slurmctldaddr"), because))
+        if state_directory.state_of(conf) != self.state[0]:
+            text = f"In {conf.path}, write this line{in_place_of(conf, 'statesavelocation')}:"
+            steps.append(Step(text, (f"StateSaveLocation={self.state[0]}",)))
+        if not self._names_this_machine(conf, pool):
+            text = f"In {conf.path}, write this line{in_place_of(conf, *OF_THE_HOST)}."
+            if not pool.replicates:
+                text += " Lines for Slurm's own backup controllers may follow it."
+            text += " Machines that share this file follow this head node from then on."
+            steps.append(Step(text, (str(controllers.own_controller(pool.members)),)))
+        return steps
+
+    @staticmethod
+    def _names_this_machine(conf: SlurmConf, pool: Pool) -> bool:
+        """A backup controller would start on its own old copy of a state that was replicated."""
+        present, ip = controllers_in(conf), _ip_of(pool)
+        return (
+            controllers.is_primary_here(present)
+            and controllers.is_reached_here(present[0].address, pool.members, ip)
+            and not (pool.replicates and present[1:])
+            and not any(ip in controllers.ips_of(one.address) for one in present[1:])
         )
 
+    def clients_without_pool(self, pool: Pool) -> list[Step]:
+        conf = self._conf_without_pool()
+        present = controllers_in(conf)
+        if not self._names_this_machine(conf, pool) or present[0].names == ("localhost",):
+            present = [controllers.own_controller(pool.members)]
+        text = (
+            "Make the same changes to slurm.conf on every other machine, and restart slurmd. It"
+            " then names no controller but this:"
+        )
+        return [*self._configless(present[0].address), Step(text, tuple(map(str, present)))]
 
-def _names(pool: Pool) -> str:
-    return ",".join(short_name(entry.host) for entry in pool.members)
+
+def _program_of(spec: ControlleeSpec | None) -> str:
+    """Another slurmctld of this machine is of no use to the daemon. Raises SetupError."""
+    if spec is None:
+        return installed("slurmctld")
+    if not os.access(spec.argv[0], os.X_OK):
+        raise SetupError(f"{spec.argv[0]} is not installed here; install Slurm in that place")
+    return spec.argv[0]
 
 
-def _own_host_line() -> str:
-    return f"SlurmctldHost={socket.gethostname().partition('.')[0]}"
+def _read(path: Path) -> SlurmConf:
+    """Raises SetupError."""
+    try:
+        conf = SlurmConf(path)
+    except ConfError as error:
+        raise SetupError(str(error)) from None
+    if conf.mistake:
+        raise SetupError(conf.mistake)
+    return conf
+
+
+def _ip_of(pool: Pool) -> Ip | None:
+    return pool.address.interface.ip if pool.address else None
+
+
+def _is_same(one: Path, other: Path) -> bool:
+    return os.path.realpath(one) == os.path.realpath(other)
+
+
+def _listed(words: Iterable[str], separator: str) -> str:
+    """Return the value for hadelect.conf in which each word keeps its meaning."""
+    words = list(words)
+    if all(re.fullmatch(r"[\w/.:=+-]+", word) for word in words):
+        return separator.join(words)
+    quoted = " ".join("'" + word.replace("'", "''") + "'" for word in words)
+    return '"' + quoted.replace('"', '""').replace("$", "$(DOLLAR)") + '"'

@@ -5,6 +5,7 @@ import hashlib
 import itertools
 import os
 import re
+import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -103,7 +104,9 @@ class SlurmService(Service):
         environ["SLURM_TIME_FORMAT"] = "%s"
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
-        return run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, environ)
+        named = shutil.which(tool, path=dict(program.spec.environment).get("PATH", ""))
+        found = find_tool(tool, program.argv[0])
+        return run_tool((named or found or tool, *words), seconds, environ)
 
     # --- Are users served? ---
 

@@ -1,0 +1,157 @@
+"""Finds what in slurm.conf works against hadelect, apart from the lines that name controllers.
+
+A Step is something that breaks the pool. Its commands are lines of slurm.conf. Advice is a sentence
+about something that may be meant so, and that refuses nothing.
+"""
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from hadelect.schedulers.machine import account_of
+from hadelect.schedulers.recipe import Step, short_name
+from hadelect.schedulers.slurm.conf import DEFAULT_STATE, Line, SlurmConf, number_in
+from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
+
+MESSAGE_TIMEOUT = 30  # Seconds: so long commands should wait for a slurmctld that moves.
+UNKILLABLE_FACTOR = 5  # slurm.conf(5) wants UnkillableStepTimeout so many times MessageTimeout.
+TIMEOUTS = ("messagetimeout", "unkillablesteptimeout")
+PRIMARY_PROGRAMS = ("slurmctldprimaryonprog", "slurmctldprimaryoffprog")
+SCRIPT_BYTES = 1 << 16
+SACKD_SOCKET = "/run/slurm/sack.socket"
+CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - No file is made.
+
+
+def lines_in_the_way(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+    """Yield the edits without which users are not served at the service address."""
+    if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
+        yield removal(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
+    yield from _communication(conf, ip)
+    programs = conf.lines(*PRIMARY_PROGRAMS)
+    if any(_mentions(conf.path.parent / line.value, ip) for line in programs):
+        yield removal(programs, f"only hadelect may add and remove {ip}")
+
+
+def removal(lines: list[Line], because: str) -> Step:
+    return Step(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
+
+
+def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+    name = "communicationparameters"
+    harmful = ["NoCtldInAddrAny", *["DisableIPv4"] * (ip.version == 4)]
+    causes = [f"with {word}" for word in harmful if conf.has_word(name, word)]
+    words = conf.values.get(name, "").split(",")
+    kept = [one for one in words if one and one.lower() not in map(str.lower, harmful)]
+    if ip.version == 6 and not conf.has_word(name, "EnableIPv6"):
+        causes.append("without EnableIPv6")
+        kept.append("EnableIPv6")
+    because = f"{' and '.join(causes)}, slurmctld does not listen at {ip}"
+    if causes and kept:
+        text = f"On every machine, write this line{in_place_of(conf, name)}; {because}:"
+        yield Step(text, (f"CommunicationParameters={','.join(kept)}",))
+    elif causes:
+        yield removal(conf.lines(name), because)
+
+
+def _mentions(script: Path, ip: Ip) -> bool:
+    """Return whether the program has this address outside its comments."""
+    with contextlib.suppress(OSError):
+        if script.is_file():
+            with script.open("rb") as opened:
+                text = re.sub(r"#.*", "", opened.read(SCRIPT_BYTES).decode(errors="replace"))
+            return str(ip) in re.findall(r"[\w.:]+", text)
+    return False
+
+
+def lacking_here(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
+    """Yield what slurm.conf needs of a new head node. slurmctld does not start without it."""
+    for line in conf.lines("slurmuser")[-1:]:
+        if account_of(line.value) is None:
+            yield Step(f"Make the user of {line} here, with the same uid as on the other machines.")
+    keys = [conf.path.with_name(name) for name in ("slurm.key", "slurm.jwks")]
+    is_named = "SLURM_SACK_KEY" in environ or "SLURM_SACK_JWKS" in environ
+    if _has_own_auth(conf) and not is_named and not any(map(os.path.exists, keys)):
+        yield Step(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
+
+
+def _has_own_auth(conf: SlurmConf) -> bool:
+    return conf.values.get("authtype", "").removeprefix("auth/") == "slurm"
+
+
+def timeout_lines(conf: SlurmConf) -> list[str]:
+    """Return the lines that are missing. Before 24.05 the second one does not follow the first."""
+    present = number_in(conf.values, "messagetimeout", 10)
+    unkillable = UNKILLABLE_FACTOR * max(present, MESSAGE_TIMEOUT)
+    is_short = number_in(conf.values, "unkillablesteptimeout", 60) < unkillable
+    return [
+        *[f"MessageTimeout={MESSAGE_TIMEOUT}"] * (present < MESSAGE_TIMEOUT),
+        *[f"UnkillableStepTimeout={unkillable}"] * is_short,
+    ]
+
+
+def is_configless(conf: SlurmConf) -> bool:
+    return conf.has_word("slurmctldparameters", "enable_configless")
+
+
+def configless_advice(conf: SlurmConf, server: str) -> str:
+    port = conf.values.get("slurmctldport", "6817").partition("-")[0]
+    return (
+        f"configless machines must fetch slurm.conf from {server}, port {port}: name it in"
+        " `--conf-server` of slurmd and sackd, in SLURM_CONF_SERVER, or as the only target of the"
+        " DNS record `_slurmctld._tcp` (SRV), whichever they use"
+    )
+
+
+def advice_on(conf: SlurmConf) -> Iterator[str]:
+    """Yield all advice, for `check config`."""
+    if lines := timeout_lines(conf):
+        yield (
+            f"write {' and '.join(lines)} into slurm.conf: commands then wait for a slurmctld that"
+            " moves, and Slurm drains no node for that wait"
+        )
+    if is_configless(conf):
+        yield configless_advice(conf, "the address in SlurmctldHost")
+    yield from doubts(conf)
+
+
+def doubts(conf: SlurmConf) -> Iterator[str]:
+    """Yield what only the administrator can judge."""
+    for line in conf.lines(*PRIMARY_PROGRAMS):
+        yield f"{line} runs at every move; remove that line if the program moves an address"
+    yield from _accounting(conf)
+    if _has_own_auth(conf) and not os.path.exists(SACKD_SOCKET):  # noqa: PTH110 - It never raises.
+        yield (
+            "with auth/slurm, run sackd on every head node: without it, Slurm's commands fail on a"
+            " standby, and that standby is not ready"
+        )
+    if conf.has_word("jobcomptype", "filetxt"):
+        yield (
+            "with jobcomp/filetxt, each leader writes to its own JobCompLoc; put that file on a"
+            " shared file system to have all jobs in one"
+        )
+    state = Path(conf.values.get("statesavelocation", DEFAULT_STATE))
+    for place in filter(state.is_relative_to, CLEANED):
+        yield f"StateSaveLocation is in {place}, where the system may delete files; move it"
+
+
+def _accounting(conf: SlurmConf) -> Iterator[str]:
+    """Hadelect does not move slurmdbd."""
+    if not conf.has_word("accountingstoragetype", "slurmdbd"):
+        return
+    host = conf.values.get("accountingstoragehost", "localhost")
+    line = next(map(str, conf.lines("accountingstoragehost")[-1:]), "AccountingStorageHost")
+    controllers = controllers_in(conf)
+    moving = [one.address for one in controllers if len(one.names) > 1]
+    heads = {short_name(name) for one in controllers for name in (*one.names, one.address)}
+    if host.lower() in {"localhost", "127.0.0.1", "::1", *moving}:
+        yield (
+            f"{line} means whichever head node leads, but hadelect does not move slurmdbd; unless"
+            " slurmdbd runs on all of them with one database, name its machine there"
+        )
+    elif short_name(host) in heads and "accountingstoragebackuphost" not in conf.values:
+        yield (
+            f"{line} is a controller's machine, and hadelect does not move slurmdbd; to have"
+            " `sacct` while that machine is down, run slurmdbd and its database elsewhere"
+        )

@@ -1,0 +1,171 @@
+"""The lines of slurm.conf that name controllers: what they say, and what they must say.
+
+slurmctld compares the names with its `hostname -s` or `hostname`, letter for letter. Everybody else
+connects to the address in parentheses. A head node knows only its own name for certain.
+"""
+
+import contextlib
+import socket
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address
+
+from hadelect.config import own_entry
+from hadelect.config.errors import Refused
+from hadelect.config.model import Address
+from hadelect.config.values import is_literal
+from hadelect.schedulers.recipe import Step, short_name
+from hadelect.schedulers.slurm.conf import OF_THE_HOST, SlurmConf
+
+Ip = IPv4Address | IPv6Address
+UNKNOWN_NAME = "HOSTNAME_OF_"  # This stands before a member whose `hostname -s` we cannot know.
+
+
+@dataclass(frozen=True, slots=True)
+class Controller:
+    """One controller in Slurm's eyes. With several names, any of these machines may be it."""
+
+    names: tuple[str, ...]
+    address: str
+
+    def __str__(self) -> str:
+        names = ",".join(self.names)
+        return f"SlurmctldHost={names}" + f"({self.address})" * (self.address != names)
+
+    @property
+    def is_here(self) -> bool:
+        is_anywhere = [name.lower() for name in self.names] == ["localhost"]
+        return is_anywhere or bool({own_name(), socket.gethostname()}.intersection(self.names))
+
+
+def own_name() -> str:
+    return socket.gethostname().partition(".")[0]
+
+
+def controllers_in(conf: SlurmConf) -> list[Controller]:
+    """The primary comes first. Slurm ignores the older names if SlurmctldHost is set."""
+    hosts = [text for name, text in conf.settings if name == "slurmctldhost"]
+    pairs = [text.removesuffix(")").partition("(")[::2] for text in hosts] or [
+        (conf.values[name], conf.values.get(address, ""))
+        for name, address in (("controlmachine", "controladdr"), ("backupcontroller", "backupaddr"))
+        if name in conf.values
+    ]
+    return [Controller(tuple(names.split(",")), address or names) for names, address in pairs]
+
+
+def is_primary_here(controllers: Sequence[Controller]) -> bool:
+    """A backup line for this machine wins over a list in the first line."""
+    ours = [one for one in controllers if one.is_here]
+    ours.sort(key=lambda one: len(one.names) > 1)
+    return bool(ours) and ours[0] is controllers[0]
+
+
+def ips_of(host: str) -> set[Ip]:
+    """Return nothing for a name that does not resolve in time."""
+    found = [host] if is_literal(host) else own_entry.resolve_within_limit([host]).get(host, ())
+    return {ip_address(one) for one in found}
+
+
+def own_member(members: Sequence[Address]) -> Address | None:
+    with contextlib.suppress(Refused):
+        return own_entry.find(tuple(members), None, own_entry.this_host())
+    return None
+
+
+def in_place_of(conf: SlurmConf, *names: str) -> str:
+    """Return the words that name the lines which must go, or "" if there are none."""
+    lines = conf.lines(*names)
+    return f", in place of {', '.join(map(str, lines))}" if lines else ""
+
+
+# --- With the pool ---
+
+
+def has_only_address(conf: SlurmConf, ip: Ip) -> bool:
+    controllers = controllers_in(conf)
+    return len(controllers) == 1 and ip in ips_of(controllers[0].address)
+
+
+def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterator[Step]:
+    if not has_only_address(conf, ip):
+        text = (
+            f"slurm.conf must have one controller, at the service address {ip}. On every machine,"
+            f" write this line{in_place_of(conf, *OF_THE_HOST)}:"
+        )
+        yield Step(text, (str(moving_controller(conf, members, ip)),))
+
+
+def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Controller:
+    """Return the controller that stands for all head nodes.
+
+    If the administrator has written such a line, its names stay.
+    """
+    present, me = controllers_in(conf), own_member(members)
+    is_moving = bool(present) and ip in ips_of(present[0].address)
+    address = present[0].address if is_moving else str(ip)
+    if not is_moving or len(present[0].names) < len(members):
+        return Controller(tuple(_name_of(one, me, present) for one in members), address)
+    if present[0].is_here:
+        return Controller(present[0].names, address)
+    mistaken = {own_name().lower()}
+    mistaken |= {me.host.lower(), f"{UNKNOWN_NAME}{me.host}".lower()} if me else set()
+    names = [own_name() if one.lower() in mistaken else one for one in present[0].names]
+    return Controller(tuple(dict.fromkeys([*names, own_name()])), address)
+
+
+def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
+    """If this machine is listed under its host name, presume the same of the others."""
+    if member == me:
+        return own_name()
+    if known := _listed_name(member, present):
+        return known
+    is_by_host_name = me is not None and me.host.partition(".")[0] == own_name()
+    if is_by_host_name and not is_literal(member.host):
+        return member.host.partition(".")[0]
+    return f"{UNKNOWN_NAME}{member.host}"
+
+
+def _listed_name(member: Address, present: Sequence[Controller]) -> str:
+    """Return the name under which slurm.conf has this member, or ""."""
+    for name in (name for one in present for name in one.names):
+        if short_name(name) == short_name(member.host):
+            return name
+    for one in present:
+        if len(one.names) == 1 and not one.is_here and _is_same_host(one.address, member.host):
+            return one.names[0]
+    return ""
+
+
+def _is_same_host(one: str, other: str) -> bool:
+    return one.lower() == other.lower() or bool(ips_of(one) & ips_of(other))
+
+
+def strangers(conf: SlurmConf, members: Sequence[Address], ip: Ip | None) -> list[Controller]:
+    """Return the present controllers that are not known as head nodes."""
+    return [
+        one
+        for one in controllers_in(conf)
+        if len(one.names) == 1 and not one.is_here and ip not in ips_of(one.address)
+        if not any(_listed_name(member, [one]) for member in members)
+    ]
+
+
+# --- Without the pool ---
+
+
+def own_controller(members: Sequence[Address]) -> Controller:
+    """The other members reach this machine by its entry. Its host name may not resolve."""
+    me = own_member(members)
+    return Controller((own_name(),), me.host if me else own_name())
+
+
+def is_reached_here(address: str, members: Sequence[Address], ip: Ip | None) -> bool:
+    """Return whether clients reach this machine there when the service address is gone.
+
+    An address that we do not know may lead here, as the public one of a cloud does.
+    """
+    me, found = own_member(members), ips_of(address)
+    others = (one.host for one in members if me is not None and one != me)
+    if ip in found or any(_is_same_host(address, other) for other in others):
+        return False
+    return bool(found) or address in {own_name(), socket.gethostname(), me and me.host}

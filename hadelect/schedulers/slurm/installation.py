@@ -1,0 +1,98 @@
+"""Finds what Slurm's installation on this machine gives slurmctld without hadelect."""
+
+import contextlib
+import functools
+import os
+import re
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.schedulers.recipe import SetupError
+from hadelect.schedulers.slurm import conf
+
+# slurmctld.service reads these files, in this order.
+UNIT_FILES = (Path("/etc/sysconfig/slurmctld"), Path("/etc/default/slurmctld"))
+OPTIONS = "SLURMCTLD_OPTIONS"
+LIBRARIES = ("lib*/slurm*/libslurmfull.so", "lib/*/slurm*/libslurmfull.so")
+CONFIGLESS_CACHE = b"/run/slurm/conf/slurm.conf"
+MAX_UNIT_FILE_BYTES = 1 << 20
+ASSIGNMENT = re.compile(
+    r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
+    re.MULTILINE | re.DOTALL,
+)
+
+
+def is_packaged(program: str) -> bool:
+    return os.path.realpath(program) == os.path.realpath(conf.PACKAGED_SLURMCTLD)
+
+
+def usual_confs(program: str) -> list[Path]:
+    """Return where this slurmctld may look for slurm.conf. The likeliest place comes first."""
+    built_in = [] if is_packaged(program) else _built_in_conf(os.path.realpath(program))
+    return [*built_in, *conf.PACKAGED_CONFS, Path(program).parent.parent / "etc/slurm.conf"]
+
+
+def default_conf(program: str) -> Path:
+    """Return the file that it reads if none is named. A package may have left a stale one."""
+    real = os.path.realpath(program)
+    if not is_packaged(program) and (built_in := _built_in_conf(real)):
+        return built_in[0]
+    beside = [] if is_packaged(program) else [Path(real).parent.parent / "etc/slurm.conf"]
+    return next(filter(os.path.exists, [*beside, *conf.PACKAGED_CONFS]), conf.PACKAGED_CONFS[0])
+
+
+@functools.cache
+def _built_in_conf(program: str) -> tuple[Path, ...]:
+    """`configure --sysconfdir` has put this path into Slurm's library. No command prints it."""
+    prefix = Path(program).parent.parent
+    with contextlib.suppress(OSError):
+        for library in (one for pattern in LIBRARIES for one in prefix.glob(pattern)):
+            for text in library.read_bytes().split(b"\0"):
+                if text[:1] == b"/" and text.endswith(b"/slurm.conf") and text != CONFIGLESS_CACHE:
+                    return (Path(os.fsdecode(text)),)
+    return ()
+
+
+@dataclass(frozen=True, slots=True)
+class UnitSettings:
+    """What slurmctld.service takes from /etc/default/slurmctld or /etc/sysconfig/slurmctld."""
+
+    source: str = ""
+    options: tuple[tuple[str, str], ...] = ()  # Each has its letter and its value.
+    variables: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def named_conf(self) -> str:
+        return dict(self.options).get("f") or dict(self.variables).get("SLURM_CONF", "")
+
+
+def unit_settings() -> UnitSettings:
+    """Raises SetupError."""
+    found = {file: _variables_in(file) for file in UNIT_FILES}
+    variables = {name: value for one in found.values() for name, value in one.items()}
+    source = " and ".join(str(file) for file in found if found[file])
+    try:
+        words = shlex.split(variables.pop(OPTIONS, ""))
+    except ValueError as error:
+        raise SetupError(f"{source}: {OPTIONS} cannot be read ({error}); correct it") from None
+    options = conf.slurmctld_options(["slurmctld", *words])
+    return UnitSettings(source, tuple(options), tuple(variables.items()))
+
+
+def _variables_in(file: Path) -> dict[str, str]:
+    """This is the syntax of systemd's EnvironmentFile, which is no shell. Raises SetupError."""
+    try:
+        if not file.is_file():
+            return {}
+        if file.stat().st_size > MAX_UNIT_FILE_BYTES:
+            raise SetupError(f"{file} is too large for the options of slurmctld; correct it")
+        text = os.fsdecode(file.read_bytes())
+    except OSError as error:
+        raise SetupError(f"{file} cannot be read: {error.strerror}; run this as root") from None
+    return {
+        name: single
+        or re.sub(r'\\(?:\n|(["\\$`]))', r"\1", double)
+        or re.sub(r"\\(?:\n|(.))", r"\1", bare.rstrip())
+        for name, double, single, bare in ASSIGNMENT.findall(text)
+    }

@@ -1,0 +1,420 @@
+"""What `init`, `activate`, `deactivate` and `check config` make of a slurm.conf.
+
+This machine is the member 127.0.0.1, and its host name is cm1. No name server is asked.
+"""
+
+import os
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from hadelect.config import own_entry
+from hadelect.config.load import load
+from hadelect.schedulers.recipe import Pool, Step
+from hadelect.schedulers.slurm import conf as slurm_conf
+from hadelect.schedulers.slurm import conflicts, installation, state_directory
+from hadelect.schedulers.slurm.conf import SlurmConf
+from hadelect.schedulers.table import advice_on, program_of, recipe_for
+from hadelect.setup.pool import settings_in
+from tests.setup.conftest import Machine
+
+NAMES = {
+    "cm1": "127.0.0.1",
+    "cm1-ib": "127.0.0.1",
+    "cm1.example.org": "127.0.0.1",
+    "cm2": "10.77.0.2",
+    "cm2-ib": "10.77.0.2",
+    "cm2.example.org": "10.77.0.2",
+    "slurm-head": "10.0.0.100",
+}
+MOVING = "SlurmctldHost=cm1,cm2(10.0.0.100)"
+TIMEOUTS = "MessageTimeout=30\nUnkillableStepTimeout=150"
+READY = f"{MOVING}\n{TIMEOUTS}"
+
+
+class Slurm:
+    """A Slurm under a prefix of its own."""
+
+    def __init__(self, prefix: Path, machine: Machine) -> None:
+        self.prefix, self.machine = prefix, machine
+        self.conf, self.state = prefix / "etc/slurm.conf", prefix / "state"
+        for name in ("etc/conf.d", "sbin", "bin", "state"):
+            (prefix / name).mkdir(parents=True)
+        for name in ("sbin/slurmctld", "bin/squeue"):
+            (prefix / name).touch(0o755)
+        self.write(READY)
+
+    def write(self, text: str) -> None:
+        self.conf.write_text(f"ClusterName=Demo\nStateSaveLocation={self.state}\n{text}\n")
+
+    def init(self, members: str = "cm1,cm2", state_is: str = "local", code: int = 0) -> str:
+        options = ("--scheduler", "slurm", "--address", "10.0.0.100/24", "--witness", "10.77.0.3")
+        options += ("--members", members, "--state-is", state_is, "--force")
+        return self.machine.init(*options, code=code).output
+
+    def ask(self, question: str) -> list[Step]:
+        """Ask the recipe as `activate` and `deactivate` have it."""
+        pool = Pool.of(settings_in(self.machine.conf.read_text(), self.machine.conf))
+        return getattr(recipe_for(pool.controllee), question)(pool)
+
+    def warnings(self) -> list[str]:
+        config = load(self.machine.conf)
+        return list(program_of(config.controllee).conflicts(config))
+
+    def obey(self, steps: list[Step]) -> None:
+        """Remove the lines that the steps name by their numbers, and add those that they print."""
+        gone = {int(number) for step in steps for number in re.findall(r"line (\d+)\)", step.text)}
+        lines = enumerate(self.conf.read_text().splitlines(), start=1)
+        kept = [line for number, line in lines if number not in gone]
+        self.conf.write_text("\n".join([*kept, *pasted(steps), ""]))
+
+
+def pasted(steps: list[Step]) -> list[str]:
+    return [line for step in steps for line in step.commands if re.fullmatch(r"\w+=\S+", line)]
+
+
+@pytest.fixture
+def slurm(tmp_path: Path, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Slurm:
+    def resolve(host: str, port: object, *_: object, **__: object) -> list[tuple]:
+        if host.lower() not in NAMES and not host[0].isdigit():
+            raise socket.gaierror
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (NAMES.get(host.lower(), host), port))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    monkeypatch.setattr(socket, "gethostname", lambda: "cm1")
+    monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1"}))
+    monkeypatch.setattr(slurm_conf, "PACKAGED_CONFS", (tmp_path / "stale.conf",))
+    monkeypatch.setattr(installation, "UNIT_FILES", (tmp_path / "default",))
+    monkeypatch.setattr(conflicts, "SACKD_SOCKET", str(tmp_path / "sack.socket"))
+    monkeypatch.setattr(conflicts, "CLEANED", ())
+    monkeypatch.delenv("SLURM_CONF", raising=False)
+    monkeypatch.setenv("PATH", f"{tmp_path}/slurm/sbin:{os.environ['PATH']}")
+    (tmp_path / "stale.conf").write_text("ClusterName=stale\n")
+    return Slurm(tmp_path / "slurm", machine)
+
+
+# --- Reading ---
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("MAILPROG = /a\r\n", "/a"),
+        ('MailProg="/a b" # MailProg=/c\n', "/a b"),
+        ("MailProg=/a\\#b\n", "/a#b"),
+        ("MailProg=/a\\\\#b\n", "/a\\"),
+        ("MailProg=/a\\\\\nSlurmUser=root\n", "/a\\"),
+        ("MailProg=/a\\ # Continued.\nb\n", "/ab"),
+        ("MailProg=/a\n# A comment\rMailProg=/b\n", "/a"),
+        ("MailProg=/a\0b\n", "/a"),
+        ("Include conf.d/%c.conf", "/beside slurm.conf"),
+        ("Include conf.d/old.conf", "/beside the including file"),
+        ("Include conf.d/b.conf\nInclude conf.d/b.conf\n", "/beside slurm.conf"),
+    ],
+)
+def test_values_are_read_as_slurm_reads_them(slurm: Slurm, text: str, value: str):
+    (slurm.prefix / "etc/conf.d/conf.d").mkdir()
+    for name, content in {
+        "demo.conf": "include conf.d/b.conf",
+        "old.conf": "Include c.conf",
+        "b.conf": 'MailProg="/beside slurm.conf"',
+        "c.conf": 'MailProg="/beside the including file"',
+        "conf.d/b.conf": "MailProg=/wrong",
+    }.items():
+        (slurm.prefix / "etc/conf.d" / name).write_text(content)
+    slurm.write(text)
+    conf = SlurmConf(slurm.conf)
+    assert (conf.values["mailprog"], conf.mistake) == (value, "")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"", "has no ClusterName"),
+        (b"\xef\xbb\xbfClusterName=c\n", "byte order mark"),
+        ("ClusterName=c\nSlurmctldHost=cm1\n".encode("utf-16"), "UTF-16"),
+        ("ClusterName=c\nSlurmctldHost=cm1\n".encode("utf-16-le"), "UTF-16"),
+        (b"# Old Mac\rClusterName=c\r", "CR alone"),
+        (b"ClusterName=c\nMailProg=\n", "line 2 is not"),
+        (b"ClusterName=c\n Include other.conf\n", "line 2 is not"),
+        (b"ClusterName=c\nSlurmctldHost={{ head }}\n", "line 2 is not"),
+        (b"ClusterName=c\n\nInclude slurm.conf\n", "line 3) includes itself"),
+        (b"ClusterName=c\nInclude gone.conf\n", "line 2) cannot be read: No such file"),
+        (b"ClusterName=c\nInclude conf.d\n", "is not a regular file"),
+        (b"ClusterName=c\nInclude conf.d/*.conf\n", "no * in Include"),
+        (b"Include %c.conf\nClusterName=c\n", "put ClusterName before"),
+    ],
+)
+def test_a_damaged_file_is_refused_with_its_name(slurm: Slurm, content: bytes, cause: str):
+    slurm.conf.write_bytes(content)
+    refusal = slurm.init(code=1)
+    assert cause in refusal
+    assert str(slurm.conf) in refusal
+    assert not slurm.machine.root.exists()
+
+
+def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(slurm: Slurm, monkeypatch):
+    os.truncate(slurm.conf, 1 << 32)
+    assert f"{slurm.conf} is too large" in slurm.init(code=1)
+    os.mkfifo(slurm.conf.with_name("pipe"))
+    slurm.write("Include pipe")
+    assert "is not a regular file" in slurm.init(code=1)
+    monkeypatch.setattr(slurm_conf, "MAX_INCLUDES", 200)
+    for depth in range(30):
+        slurm.conf.with_name(str(depth)).write_text(f"Include {depth + 1}\n" * 9)
+    slurm.conf.with_name("30").touch()
+    slurm.write("Include 0")
+    assert "Include lines at most" in slurm.init(code=1)
+
+
+@pytest.mark.parametrize("piece", ["a", " ", "a ", "\\\\", "\\\n", 'a="', "a=b ", "\\ "])
+def test_a_long_line_is_read_at_once(slurm: Slurm, piece: str):
+    """If the time were quadratic, this test would reach its limit."""
+    slurm.write(f"x{piece * 200_000}x")
+    assert SlurmConf(slurm.conf).values["clustername"] == "Demo"
+
+
+# --- The installation ---
+
+
+def test_its_own_prefix_wins_over_a_stale_file(slurm: Slurm):
+    slurm.init()
+    given = dict(load(slurm.machine.conf).controllee.environment)
+    assert given["SLURM_CONF"] == str(slurm.conf)
+    assert given["PATH"].startswith(f"{slurm.prefix}/bin:")
+
+
+def test_the_library_knows_where_slurm_conf_is(slurm: Slurm):
+    elsewhere = slurm.prefix / "it's $(here); 100%/slurm.conf"
+    for directory in (elsewhere.parent, slurm.prefix / "lib64/slurm"):
+        directory.mkdir(parents=True)
+    elsewhere.write_text(slurm.conf.read_text())
+    strings = f"\0/run/slurm/conf/slurm.conf\0%s/slurm.conf\0{elsewhere}\0"
+    (slurm.prefix / "lib64/slurm/libslurmfull.so").write_text(strings)
+    slurm.init()
+    assert dict(load(slurm.machine.conf).controllee.environment)["SLURM_CONF"] == str(elsewhere)
+
+
+def test_the_options_and_variables_of_the_unit(slurm: Slurm, tmp_path: Path):
+    other = slurm.conf.rename(tmp_path / "other.conf")
+    (tmp_path / "default").write_text(
+        f"#SLURMCTLD_OPTIONS=-R\nSLURMCTLD_OPTIONS=\"-Dvc --systemd -L '/a b' \\\n-i\"\n"
+        f"SLURM_CONF={other} \nTOKEN='secret'\n"
+    )
+    printed = slurm.init()
+    spec = load(slurm.machine.conf).controllee
+    assert spec.argv[1:] == ("-v", "-L", "/a b")
+    assert dict(spec.environment)["SLURM_CONF"] == str(other)
+    assert all(words in printed for words in ("leaves out -c", "leaves out -i", "needs TOKEN,"))
+    assert "secret" not in printed + slurm.machine.conf.read_text()
+
+
+def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path, monkeypatch):
+    (tmp_path / "default").write_text(f"SLURMCTLD_OPTIONS=-f {tmp_path}/stale.conf\n")
+    monkeypatch.setenv("SLURM_CONF", str(slurm.conf))
+    slurm.init()
+    assert load(slurm.machine.conf).controllee.argv[1:] == ()
+    assert not slurm.ask("hindrances")
+
+
+# --- The way to the pool ---
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("cm1.example.org", "cm1.example.org,cm2.example.org", "SlurmctldHost=cm1", "cm1,cm2"),
+        ("CM1", "CM1,CM2", "SlurmctldHost=CM1", "CM1,CM2"),
+        ("CM1", "cm1,cm2", "ControlMachine=CM1\nBackupController=CM2", "CM1,CM2"),
+        ("cm1", "127.0.0.1,10.77.0.2", "SlurmctldHost=localhost", "cm1,HOSTNAME_OF_10.77.0.2"),
+        ("cm1", "cm1-ib,cm2-ib", "SlurmctldHost=cm1", "cm1,HOSTNAME_OF_cm2-ib"),
+        ("cm1", "cm1-ib,cm2-ib", "SlurmctldHost=cm1\nSlurmctldHost=two(10.77.0.2)", "cm1,two"),
+        ("cm1", "cm1-ib,cm2-ib", "SlurmctldHost=HOSTNAME_OF_cm1-ib,two(10.0.0.100)", "cm1,two"),
+        ("cm1", "cm1,cm2", "SlurmctldHost=CM1,two(10.0.0.100)", "cm1,two"),
+        ("cm1", "cm1,cm2", f"{MOVING}\nSlurmctldHost=cm2", "cm1,cm2"),
+    ],
+)
+def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...]):
+    host, members, present, names = case
+    monkeypatch.setattr(socket, "gethostname", lambda: host)
+    slurm.write(present)
+    printed, steps = slurm.init(members), slurm.ask("hindrances")
+    lines = [f"SlurmctldHost={names}(10.0.0.100)", *TIMEOUTS.split()]
+    assert pasted(steps) == lines == pasted(slurm.ask("clients"))
+    assert lines[0] in printed
+    assert "not known as a head node" not in printed
+    slurm.obey(steps)
+    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+    assert pasted(slurm.ask("clients")) == lines
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        MOVING,
+        "SlurmctldHost=other,cm1,third(slurm-head)",
+        "SlurmctldHost=localhost(10.0.0.100)",
+        "ControlMachine=cm1,cm2\nControlAddr=10.0.0.100",
+        f"{MOVING}\nBackupController=ignored",
+        f"{MOVING}\nSlurmctldAddr=slurm-head",
+        f"{MOVING}\nCommunicationParameters=NoInAddrAny",
+    ],
+)
+def test_what_works_is_not_refused(slurm: Slurm, text: str):
+    slurm.write(text)
+    assert "MessageTimeout=30" in slurm.init()
+    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("line", "instead"),
+    [
+        ("SlurmctldAddr=10.77.0.2", []),
+        ("CommunicationParameters=noctldinaddrany", []),
+        (
+            "CommunicationParameters=NoCtldInAddrAny,EnableIPv6",
+            ["CommunicationParameters=EnableIPv6"],
+        ),
+        ("CommunicationParameters=EnableIPv6,DisableIPv4", ["CommunicationParameters=EnableIPv6"]),
+        ("SlurmctldPrimaryOnProg=add-address", []),
+    ],
+)
+def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, instead: list[str]):
+    slurm.conf.with_name("add-address").write_text("ip address add 10.0.0.100/24 dev eth0\n")
+    slurm.write(f"{READY}\n{line}")
+    named = f"`{line}` ({slurm.conf}, line 6)"
+    assert named in slurm.init()
+    assert (
+        named in slurm.machine.run("check", "config", "--config", slurm.machine.conf, code=1).stdout
+    )
+    steps = slurm.ask("hindrances")
+    assert pasted(steps) == instead
+    slurm.obey(steps)
+    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("UnkillableStepTimeout=120", "UnkillableStepTimeout=150"),
+        ("MessageTimeout=60", "UnkillableStepTimeout=300"),
+        ("SlurmctldPrimaryOffProg=/bin/true", "runs at every move"),
+        ("SlurmctldParameters=idle_on_node_suspend,enable_configless", "--conf-server"),
+        ("AccountingStorageType=accounting_storage/slurmdbd", "whichever head node leads"),
+        (
+            "AccountingStorageType=accounting_storage/slurmdbd\nAccountingStorageHost=cm1",
+            "is a controller's machine",
+        ),
+        ("AuthType=auth/slurm", "run sackd"),
+        ("JobCompType=jobcomp/filetxt", "JobCompLoc"),
+    ],
+)
+def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words: str):
+    slurm.conf.with_name("slurm.key").touch()
+    slurm.write(f"{READY}\n{line}")
+    assert words in slurm.init()
+    (advice,) = advice_on(load(slurm.machine.conf))
+    assert words in advice
+    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [("SlurmUser=nosuchuser", "Make the user"), ("AuthType=auth/slurm", "slurm.key")],
+)
+def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
+    slurm.write(f"{READY}\n{line}")
+    slurm.init()
+    (step,) = slurm.ask("hindrances")
+    assert words in step.text
+
+
+@pytest.mark.parametrize("state_is", ["local", "shared"])
+def test_a_controller_that_is_no_member_is_stopped(slurm: Slurm, state_is: str):
+    slurm.write("SlurmctldHost=old(10.77.0.9)\nSlurmctldHost=spare\nSlurmctldHost=cm2")
+    printed = slurm.init(state_is=state_is)
+    stopped = re.findall(r"ssh (\S+) 'systemctl disable --now slurmctld'", printed)
+    assert stopped == ["10.77.0.9", "spare"]
+    assert re.findall(r"rsync -a (\S+):", printed) == ["10.77.0.9"] * (state_is == "local")
+
+
+# --- The state directory ---
+
+
+@pytest.mark.parametrize("other", ["slurmd/", "cred_state", "SlurmdLogFile"])
+def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypatch, other: str):
+    monkeypatch.setattr(state_directory, "NEW_PLACE", str(tmp_path / "new"))
+    (tmp_path / "new").mkdir()
+    (slurm.state / "hash.3/job.3").mkdir(parents=True)
+    own = {"job_state", "job_state.old", "assoc_usage", "clustername", "last_tres", "jwt_hs256.key"}
+    for name in (*own, "hash.3/job.3/script"):
+        (slurm.state / name).touch()
+    text = f"{READY}\nSlurmUser={os.getuid()}"
+    slurm.write(text)
+    slurm.init()
+    if other == "SlurmdLogFile":
+        slurm.write(f"{text}\nSlurmdLogFile={slurm.state}/d.log")
+    else:
+        (Path.mkdir if other.endswith("/") else Path.touch)(slurm.state / other)
+    refusal = slurm.init(code=1)
+    assert f"also holds {other.rstrip('/')}" in refusal
+    for command in re.findall(r" {4}((?:install|find) .*)", refusal):
+        subprocess.run(["sh", "-ec", command], check=True)
+    assert {path.name for path in (tmp_path / "new2").iterdir()} == {*own, "hash.3"}
+    assert (tmp_path / "new2/hash.3/job.3/script").exists()
+    with slurm.conf.open("a") as file:
+        file.write(re.findall(r"StateSaveLocation=.*", refusal)[0])
+    slurm.init()
+
+
+# --- The way back ---
+
+
+@pytest.mark.parametrize(
+    ("text", "state_is", "is_hindered"),
+    [
+        (MOVING, "local", True),
+        ("SlurmctldHost=cm1(slurm-head)", "local", True),
+        ("SlurmctldHost=cm1,cm2", "local", True),
+        ("SlurmctldHost=cm1,cm2(cm2)", "local", True),
+        ("SlurmctldHost=cm2", "local", True),
+        ("SlurmctldHost=cm2\nSlurmctldHost=cm1", "shared", True),
+        ("SlurmctldHost=cm1\nSlurmctldHost=cm2", "local", True),
+        ("SlurmctldHost=cm1\nSlurmctldHost=cm2(10.0.0.100)", "shared", True),
+        ("SlurmctldHost=cm1\nSlurmctldAddr=10.0.0.100", "local", True),
+        ("ControlMachine=cm1,cm2\nControlAddr=10.0.0.100", "local", True),
+        ("SlurmctldHost=cm1\nSlurmctldHost=cm2", "shared", False),
+        ("SlurmctldHost=cm1(cm1-ib)", "local", False),
+        ("ControlMachine=cm1", "local", False),
+    ],
+)
+def test_the_way_back(slurm: Slurm, text: str, state_is: str, is_hindered: bool):
+    slurm.init(state_is=state_is)
+    slurm.write(text)
+    steps = slurm.ask("hindrances_without_pool")
+    assert bool(steps) == is_hindered
+    slurm.obey(steps)
+    assert not slurm.ask("hindrances_without_pool")
+    lines = pasted(slurm.ask("clients_without_pool"))
+    assert re.fullmatch(r"SlurmctldHost=cm1(\(cm1-ib\))?", lines[0])
+
+
+def test_the_way_back_names_the_address_of_this_member(slurm: Slurm):
+    slurm.init("cm1-ib,cm2-ib")
+    assert pasted(slurm.ask("hindrances_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
+
+
+def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
+    """Without a service address, hadelect's slurmctld has a file that names only this machine."""
+    slurm.init()
+    slurm.write("SlurmctldHost=cm1")
+    own = slurm.conf.rename(slurm.conf.with_name("slurmctld.conf"))
+    slurm.write("SlurmctldHost=cm2\nSlurmctldHost=cm1")
+    with slurm.machine.conf.open("a") as file:
+        file.write(f"HAD_SERVICE_ADDRESS =\nSLURMCTLD_ARGS = -f {own}\n")
+    assert not slurm.ask("hindrances")
+    (step,) = slurm.ask("hindrances_without_pool")
+    assert f"({slurm.conf}, line 3)" in step.text
