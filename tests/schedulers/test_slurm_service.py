@@ -101,6 +101,13 @@ def test_silence_with_another_cause_is_unknown(head, cause):
     assert cause in answer.because
 
 
+def test_the_tools_are_taken_from_the_path_of_slurmctld(head, leader):
+    leader.tool("squeue", "echo 'the other one' >&2; exit 1")
+    spec = replace(head.config.controllee, environment=(("PATH", str(leader.home)),))
+    head.config = replace(head.config, controllee=spec)
+    assert "the other one" in head.service.ask(leads=True).because
+
+
 def test_a_restart_of_munge_shows_in_the_next_answer(head):
     head.write("slurm.conf", f"{CONF}AuthInfo=socket={head.home}/socket\n")
     before = head.service.ask(leads=True).generation

@@ -7,6 +7,7 @@ import os
 import re
 import socket
 import subprocess
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
@@ -330,6 +331,20 @@ def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
     slurm.init()
     (step,) = slurm.ask("hindrances")
     assert words in step.text
+
+
+def test_an_ipv6_address_must_be_enabled(slurm: Slurm):
+    slurm.write("CommunicationParameters=block_null_hash")
+    steps = list(conflicts.lines_in_the_way(SlurmConf(slurm.conf), ip_address("fd00::100")))
+    assert pasted(steps) == ["CommunicationParameters=block_null_hash,EnableIPv6"]
+
+
+def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: Slurm):
+    slurm.init()
+    for text, words in (("SlurmctldHost=cm2", MOVING), ("oops", "line 6"), ("Include x", "line 6")):
+        slurm.write(f"{READY}\n{text}")
+        (warning,) = slurm.warnings()
+        assert words in warning
 
 
 @pytest.mark.parametrize("state_is", ["local", "shared"])

@@ -66,8 +66,9 @@ class SlurmRecipe(Recipe):
             conf = Path("/", dict(self._unit.variables).get("SLURM_CONF") or self._default)
         is_usual = conf == self._default and installation.is_packaged(self.program)
         variables = {} if is_usual else {"SLURM_CONF": str(conf)}
-        tool = find_tool("squeue", self.program) or find_tool("scontrol", self.program)
-        if tool and (home := str(Path(tool).parent.resolve())) not in SYSTEM_PATH.split(":"):
+        tools = filter(None, (find_tool(name, self.program) for name in ("squeue", "scontrol")))
+        homes = (str(Path(tool).parent.resolve()) for tool in tools)
+        if home := next((one for one in homes if one not in SYSTEM_PATH.split(":")), ""):
             variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
         return options, variables
 

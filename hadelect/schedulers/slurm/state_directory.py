@@ -32,11 +32,11 @@ def state_of(conf: SlurmConf) -> Path:
 def files_of_others(conf: SlurmConf) -> dict[Path, str]:
     """Return the paths that must not lie in a replicated state, each with its name for people."""
     named = (line for name in FILES_OF_SLURMD for line in conf.lines(name)[-1:])
-    return {
-        **neighbours_in(conf.values),
-        **{Path(one.value): f"{one.name} ({one.value})" for one in named if is_path(one.value)},
-        **{path: f"{path.name} of another program" for path in _foreign_entries(conf)},
-    }
+    found = neighbours_in(conf.values)
+    found |= {Path(one.value): f"{one.name} ({one.value})" for one in named if is_path(one.value)}
+    for path in _foreign_entries(conf):
+        found.setdefault(path, f"{path.name} (not slurmctld's)")
+    return found
 
 
 def _foreign_entries(conf: SlurmConf) -> Iterator[Path]:
