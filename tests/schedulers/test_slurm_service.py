@@ -101,6 +101,13 @@ def test_silence_with_another_cause_is_unknown(head, cause):
     assert cause in answer.because
 
 
+def test_the_tools_are_taken_from_the_path_of_slurmctld(head, leader):
+    leader.tool("squeue", "echo 'the other one' >&2; exit 1")
+    spec = replace(head.config.controllee, environment=(("PATH", str(leader.home)),))
+    head.config = replace(head.config, controllee=spec)
+    assert "the other one" in head.service.ask(leads=True).because
+
+
 def test_a_restart_of_munge_shows_in_the_next_answer(head):
     head.write("slurm.conf", f"{CONF}AuthInfo=socket={head.home}/socket\n")
     before = head.service.ask(leads=True).generation
@@ -212,6 +219,7 @@ def test_which_nodes_are_touched_after_a_repair(head):
 
 
 def test_the_line_is_advised_and_must_fit_the_program(head):
+    head.write("slurm.conf", f"{CONF}MessageTimeout=30\nUnkillableStepTimeout=150\n")
     config = head.config
     assert not [*wrong_module(config), *advice_on(config)]
     assert "HAD_SCHEDULER = slurm" in next(advice_on(replace(config, scheduler="")))
