@@ -153,6 +153,21 @@ def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str
     print_steps(report.steps)
 
 
+@contextlib.contextmanager
+def _uninterrupted(*, forgets: bool = False) -> Iterator[None]:
+    """Put Ctrl-C and SIGTERM off until the block has ended, so that nothing is left half done."""
+    caught: list[int] = []
+    numbers = (signal.SIGINT, signal.SIGTERM)
+    handlers = [signal.signal(one, lambda number, _: caught.append(number)) for one in numbers]
+    try:
+        yield
+    finally:
+        for number, handler in zip(numbers, handlers, strict=True):
+            signal.signal(number, handler)
+    if caught and not forgets:
+        signal.raise_signal(caught[0])
+
+
 def _say(text: str) -> None:
     with contextlib.suppress(OSError):  # The terminal may be gone.
         print_line(text, err=True)
@@ -242,10 +257,18 @@ class ThisMachine:
         """Take this machine from the scheduler's own service, and store that stage."""
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
-            self._run(own.stop())
-            self._do("wait until the scheduler has ended", own.wait_for_end)
+            with _uninterrupted():  # A scheduler that is ending cannot be put back.
+                self._run(own.stop())
+                self._do("wait until the scheduler has ended", own.wait_for_end)
         if me.runs_own_scheduler or me.stage in {None, Stage.DEACTIVATED}:
             self._run(own.takeover())
+        else:
+            self._run(own.disable())
+        if own.is_unknown:
+            _say(
+                "warning: the scheduler's own unit is not known; name it with --unit, or disable it"
+            )
+        self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
         wanted = Activation(
             stage, state_changed=own.state_changed() if stage is Stage.WAITING else 0
         )
@@ -275,9 +298,9 @@ class ThisMachine:
             self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
         except (SetupError, Failure, KeyboardInterrupt) as error:
             because = str(error) or "it was interrupted"
-            raise SetupError(
-                f"the cut-over has failed: {because}\n{self._go_back(survey)}"
-            ) from error
+            with _uninterrupted(forgets=True):
+                now = self._go_back(survey)
+            raise SetupError(f"the cut-over has failed: {because}\n{now}") from error
         self._set(self._me, Activation())
         self._release(survey)
         self._end(Stage.ACTIVE, f"the scheduler runs under hadelect on {self._me}")
@@ -288,19 +311,19 @@ class ThisMachine:
         ]
 
     def _start_on_own_files(self) -> None:
-        own, order = self._own, self._config.state_dir / activation.ADOPT_AT_START
+        own, state_dir = self._own, self._config.state_dir
         if not (own.pool.replicates and own.state_changed()):
             self._start_hadelect()
             return
         self._run(own.stop_replication())
         try:
-            self._do("", order.touch)
+            self._do("", lambda: activation.order_adoption(state_dir))
             self._start_hadelect()
             self._do("make this machine's files the pool's state", self._adopt)
         except OSError as error:
-            raise SetupError(f"{order}: {error.strerror}") from error
+            raise SetupError(f"{state_dir}: {error.strerror}") from error
         finally:
-            self._do("", lambda: order.unlink(missing_ok=True))
+            self._do("", lambda: activation.cancel_adoption(state_dir))
 
     def _adopt(self) -> None:
         reply = asyncio.run(adoption_at_start(self._source))
@@ -328,18 +351,15 @@ class ThisMachine:
 
     def _go_back(self, survey: Survey) -> str:
         """Undo a cut-over, and return what runs now. All other head nodes still wait."""
-        interrupts = [signal.signal(one, signal.SIG_IGN) for one in (signal.SIGINT, signal.SIGTERM)]
         try:
             self._stop_hadelect()
             self._store(Activation(Stage.WAITING))
-            if not (survey.me.runs_own_scheduler or survey.stored is Stage.CUTTING_OVER):
-                return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
-            self._start_own_scheduler()
+            if survey.me.runs_own_scheduler or survey.stored is Stage.CUTTING_OVER:
+                self._start_own_scheduler()
         except SetupError as error:
             return f"the old scheduler could not be put back: {error}"
-        finally:
-            for number, handler in zip((signal.SIGINT, signal.SIGTERM), interrupts, strict=True):
-                signal.signal(number, handler)
+        if not self._own.pid():
+            return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
         lines = [f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"]
         if changes:
@@ -400,6 +420,13 @@ class ThisMachine:
     def _leave(self, survey: Survey) -> None:
         """The scheduler's own start stays disabled, because its state may be on another machine."""
         self._stop_hadelect()
+        voters = (survey.me, *survey.others)
+        if survey.stored is Stage.ACTIVE and survey.sent_elsewhere:
+            self._store(Activation(Stage.DEACTIVATED, home=survey.sent_elsewhere[0].home))
+        is_unclaimed = not any(one.home or one.runs_own_scheduler for one in voters)
+        if is_unclaimed and survey.me.state_changed and (commands := self._own.handback()):
+            how = "Only if the scheduler runs nowhere, and this machine has its state, start it:"
+            self.report.steps = [Step(how, tuple(commands))]
         text = f"hadelect is stopped on {self._me}"
         if not survey.me.is_witness and not survey.me.runs_own_scheduler:
             text += ". The scheduler's own start stays disabled here"
@@ -432,7 +459,8 @@ class ThisMachine:
             if self.report.dry_run:
                 _say(f"would run: {command}")
             else:
-                self._own.run([command])
+                with _uninterrupted():
+                    self._own.run([command])
 
     def _do(self, what: str, act: Callable[[], None]) -> None:
         if what:

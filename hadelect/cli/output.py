@@ -55,7 +55,8 @@ class Failure(click.ClickException):
             except OSError:
                 close_stdout()
         for line in self.message.split("\n"):
-            click.echo(f"hadelect: {_printable(line)}", err=True, file=file)
+            prefix = "" if line.startswith("    ") else "hadelect: "  # Such a line is for pasting.
+            click.echo(f"{prefix}{_printable(line)}", err=True, file=file)
 
 
 class PluginStatus(IntEnum):

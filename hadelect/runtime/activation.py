@@ -11,6 +11,7 @@ scheduler serves, all become ACTIVE. If it does not, that head node is WAITING a
 """
 
 import asyncio
+import contextlib
 import json
 import os
 from enum import Enum
@@ -24,10 +25,9 @@ from hadelect.core.state import State
 from hadelect.pb import control_pb2 as pb
 from hadelect.runtime.driver import Driver
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.supervisor.linux import boot_id
 
 FILE = "activation.json"
-# If this empty file exists, the replication daemon adopts the live files before it does anything
-# else. A later order could come after it has replaced them by a copy from an earlier attempt.
 ADOPT_AT_START = "replication.adopt"
 FORMAT = 1
 LONGEST_NAME = 300
@@ -112,6 +112,32 @@ def write(state_dir: Path, activation: Activation) -> None:
         os.fsync(directory)
     finally:
         os.close(directory)
+
+
+# --- The order to adopt the live files ---
+#
+# The replication daemon carries it out before it does anything else. An order through its socket
+# could come after it has replaced those files by a copy from an earlier attempt.
+
+
+def order_adoption(state_dir: Path) -> None:
+    """The order counts for the daemon's next start in this boot. Raises OSError."""
+    (state_dir / ADOPT_AT_START).write_text(boot_id())
+
+
+def cancel_adoption(state_dir: Path) -> None:
+    with contextlib.suppress(OSError):
+        (state_dir / ADOPT_AT_START).unlink()
+
+
+def take_adoption_order(state_dir: Path) -> bool:
+    """Return whether there was an order that counts, and remove it."""
+    try:
+        is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
+        (state_dir / ADOPT_AT_START).unlink()
+    except OSError:
+        return False
+    return is_ours and read(state_dir).stage is Stage.WAITING
 
 
 class Activator:

@@ -36,6 +36,7 @@ class Voter:
     runs_our_scheduler: bool = False
     version: tuple[int, ...] = ()  # Of its copy of a replicated state.
     copy_problem: str = ""
+    is_held: bool = False  # It says that the pool is paused or disabled.
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +52,11 @@ class Survey:
     def heads(self) -> list[Voter]:
         """Return the other head nodes."""
         return [one for one in self.others if not one.is_witness]
+
+    @property
+    def sent_elsewhere(self) -> list[Voter]:
+        """Return the voters that were deactivated in favour of another machine than this one."""
+        return [one for one in self.others if one.home not in {"", self.me.name}]
 
     @property
     def missing(self) -> list[Voter]:
@@ -77,11 +83,13 @@ def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> P
     _require_lost_to_be_silent(survey)
     if me.runs_own_scheduler and not as_standby:
         return _where_it_runs(survey)
+    _require_no_missed_deactivation(survey)
     if me.stage is Stage.ACTIVE:
         return Plan(Act.NOTHING)
     if me.is_witness or any(one.stage is Stage.ACTIVE for one in survey.heads):
         return Plan(Act.JOIN)
     if survey.stored is Stage.CUTTING_OVER and not as_standby:
+        _require_prepared(survey)
         return Plan(Act.CUT_OVER)
     if survey.stored is Stage.ACTIVE and not (as_standby or begins_here):
         raise SetupError(
@@ -90,6 +98,22 @@ def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> P
             " machine for a new cut-over, add --standby"
         )
     return _where_it_does_not_run(survey, as_standby=as_standby, begins_here=begins_here)
+
+
+def _require_no_missed_deactivation(survey: Survey) -> None:
+    """A head node that was lost at `deactivate` returns as active. Nobody may give it a vote."""
+    me, active = survey.me, [one.name for one in survey.heads if one.stage is Stage.ACTIVE]
+    if me.home and active and me.home not in {*active, *survey.lost}:
+        raise SetupError(
+            f"the scheduler was given back to {me.home}, but {active[0]} is active: it has probably"
+            f" missed that. Run `{HADELECT} deactivate` there first. If the pool was activated"
+            f" again without {me.home}, add `--lost {me.home}`"
+        )
+
+
+def _require_prepared(survey: Survey) -> None:
+    if lacking := list(_not_prepared(survey)):
+        raise SetupError("\n".join(["the other machines are not prepared:", *lacking]))
 
 
 def _where_it_runs(survey: Survey) -> Plan:
@@ -107,8 +131,7 @@ def _where_it_runs(survey: Survey) -> Plan:
             f" --standby`. Otherwise run `systemctl stop {HAD_UNIT}` on all head nodes, then"
             f" `{HADELECT} activate --standby` on the others, and this command again"
         )
-    if lacking := list(_not_prepared(survey)):
-        raise SetupError("\n".join(["the other machines are not prepared:", *lacking]))
+    _require_prepared(survey)
     rivals = [one for one in survey.heads if one.state_changed] if survey.replicates else []
     return Plan(Act.CUT_OVER, doubt=_several_states([me, *rivals]) if rivals else "")
 
@@ -190,10 +213,16 @@ def plan_deactivation(survey: Survey) -> WayBack:
     me = survey.me
     _require_lost_to_be_silent(survey)
     active = [one.name for one in survey.heads if one.stage in LEADING]
-    if me.home == me.name and not active:
-        return WayBack.FINISH
-    if survey.stored is None or any(one.home not in {"", me.name} for one in survey.others):
+    if me.leads and (stale := survey.sent_elsewhere):
+        raise SetupError(
+            f"{stale[0].name} is still deactivated from an earlier time: run `{HADELECT} activate`"
+            " there first"
+        )
+    if survey.stored is None or survey.sent_elsewhere:
         return WayBack.LEAVE
+    if me.home == me.name and not active:
+        _require_no_own_scheduler(survey.others)
+        return WayBack.FINISH
     if not active and (me.is_witness or survey.stored not in LEADING):
         return WayBack.LEAVE
     if leaders := [one.name for one in survey.heads if one.leads]:
@@ -214,9 +243,19 @@ def plan_deactivation(survey: Survey) -> WayBack:
             f"{missing[0].name} does not answer ({missing[0].why_silent}), and might start a second"
             f" scheduler. Start hadelect there. If it is dead, add `--lost {missing[0].name}`"
         )
+    if any(one.is_held for one in (me, *survey.others)):  # Its holder would need no votes.
+        raise SetupError(
+            f"the pool is paused or disabled: first run `{HADELECT} resume` or `{HADELECT} enable`"
+        )
+    _require_no_own_scheduler((me, *survey.others))
     if not me.runs_our_scheduler:
         _require_newest_state(survey)
     return WayBack.STOP_POOL
+
+
+def _require_no_own_scheduler(voters: Sequence[Voter]) -> None:
+    if running := [one.name for one in voters if one.runs_own_scheduler]:
+        raise SetupError(f"a scheduler runs without hadelect on {running[0]}: stop it first")
 
 
 def _require_newest_state(survey: Survey) -> None:
@@ -224,5 +263,8 @@ def _require_newest_state(survey: Survey) -> None:
     newest = max((me, *survey.heads), key=lambda one: one.version)
     if newest is not me:
         raise SetupError(f"{newest.name} has a newer state: run this command there")
+    for one in survey.heads:
+        if one.copy_problem and not one.version:
+            raise SetupError(f"it is not known which state {one.name} has: {one.copy_problem}")
     if me.copy_problem:
         raise SetupError(f"the state on this machine cannot be used: {me.copy_problem}")

@@ -40,6 +40,11 @@ class OwnScheduler:
         self.recipe = self._recipe()
         self.recipe.unit = unit or self.recipe.unit
 
+    @property
+    def is_unknown(self) -> bool:
+        """Whether nothing is known about how the scheduler starts by itself."""
+        return not (self._config.witness or self.recipe.unit or self.recipe.example)
+
     def _recipe(self) -> Recipe:
         """A witness need not have the scheduler. If it has, its own unit must be off, too, unless
         that serves another cluster.
@@ -93,6 +98,12 @@ class OwnScheduler:
     def takeover(self) -> list[str]:
         return [*self.recipe.takeover(self.pool), FLUSH]
 
+    def disable(self) -> list[str]:
+        """Return nothing unless its own unit would start at the next boot."""
+        unit = self.recipe.unit
+        is_enabled = unit and _systemctl("is-enabled", unit)
+        return [f"systemctl disable {shlex.quote(unit)}", FLUSH] if is_enabled else []
+
     def handback(self) -> list[str]:
         commands = self.recipe.handback(self.pool)
         return [*commands, FLUSH] if commands else []
@@ -121,7 +132,7 @@ class OwnScheduler:
     # --- Acting ---
 
     def run(self, commands: Iterable[str]) -> None:
-        """Ctrl-C does not reach a command, so that none is left half done. Raises SetupError."""
+        """A command has its own session, so the terminal does not end it. Raises SetupError."""
         for command in commands:
             self._say(f"+ {command}")
             done = subprocess.run(

@@ -30,6 +30,14 @@ def test_a_damaged_stage_does_not_lead(tmp_path: Path, text: str) -> None:
     assert activation.read(tmp_path).stage is Stage.WAITING
 
 
+def test_an_order_to_adopt_counts_once_and_only_in_its_boot(tmp_path: Path) -> None:
+    activation.write(tmp_path, Activation(Stage.WAITING))
+    activation.order_adoption(tmp_path)
+    assert [activation.take_adoption_order(tmp_path) for _ in range(2)] == [True, False]
+    (tmp_path / "replication.adopt").write_text("another boot")
+    assert not activation.take_adoption_order(tmp_path)
+
+
 def test_the_times_of_a_drill(tmp_path: Path) -> None:
     shutil.copy(HERE / "drill.json-1", tmp_path / "drill.json")
     proofs = Proofs(tmp_path)

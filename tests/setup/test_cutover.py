@@ -67,6 +67,8 @@ def test_what_activate_does(found, act, asks):
         (survey(RUNS, Voter("b"), Voter("w", True), lost=frozenset("bw")), "no majority"),
         (survey(replace(RUNS, is_witness=True), WAITS), "only a witness"),
         (survey(ME, Voter("b"), stored=Stage.ACTIVE), "only stopped"),
+        (survey(ME, Voter("b"), stored=Stage.CUTTING_OVER), "b does not answer"),
+        (survey(replace(ME, home="c"), ACTIVE, stored=Stage.DEACTIVATED), "probably missed"),
     ],
 )
 def test_what_activate_refuses(found, why):
@@ -87,6 +89,18 @@ IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
     [
         (survey(IDLE, replace(ACTIVE, leads=True)), "belongs to b"),
         (survey(LEADER, Voter("b")), "--lost b"),
+        (survey(LEADER, replace(ACTIVE, is_held=True)), "paused"),
+        (survey(LEADER, replace(ACTIVE, runs_own_scheduler=True)), "without hadelect on b"),
+        (
+            survey(
+                replace(ME, home="a"),
+                replace(WAITS, runs_own_scheduler=True),
+                stored=Stage.DEACTIVATED,
+            ),
+            "without hadelect on b",
+        ),
+        (survey(LEADER, ACTIVE, replace(WITNESS, home="b")), "w is still deactivated"),
+        (survey(IDLE, replace(ACTIVE, copy_problem="no daemon")), "which state b has"),
         (survey(IDLE, replace(ACTIVE, version=(64, 10))), "b has a newer state"),
         (survey(replace(IDLE, copy_problem="it is damaged"), ACTIVE), "damaged"),
         (survey(ME, Voter("b"), stored=Stage.ACTIVE), "must run here"),

@@ -26,7 +26,7 @@ from hadelect.replication.network.transfer import Downloads, next_batch
 from hadelect.replication.network.wire import weight
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import KeptVersion, Store
-from hadelect.runtime.activation import ADOPT_AT_START
+from hadelect.runtime.activation import take_adoption_order
 from hadelect.runtime.admin import unfinished_restore
 from hadelect.runtime.admin.unfinished_restore import restore_command
 from hadelect.runtime.net.wire import put_replica, put_version
@@ -341,12 +341,9 @@ class StateService(StateServicer):
                     await asyncio.sleep(TOLD_POLL_SECONDS)
 
     def adopt_if_ordered(self) -> None:
-        """Call this when the policy has just booted. The order counts for one start."""
-        try:
-            (self._state_dir / ADOPT_AT_START).unlink()
-        except OSError:
-            return
-        self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
+        """Call this when the policy has just booted."""
+        if take_adoption_order(self._state_dir):
+            self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
 
     async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)

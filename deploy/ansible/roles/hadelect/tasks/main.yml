@@ -34,6 +34,17 @@
   ansible.builtin.import_tasks: slurmd.yml
   when: hadelect_edit_slurm_conf | bool and 'hadelect_clients' in group_names
 
+# The last step is the drill. It moves the scheduler, so the clients must know the pool first.
+- name: Stop before the drill, because the clients need a change
+  ansible.builtin.fail:
+    msg:
+      - The cut-over is done. Do these steps, and run this playbook again.
+      - "{{ (hadelect_cut_over.stdout | from_json).steps[:-1] }}"
+  when:
+    - hadelect_is_first
+    - not (hadelect_edit_slurm_conf | bool and hadelect_scheduler == 'slurm')
+    - (hadelect_cut_over.stdout | from_json).steps | length > 1
+
 - name: Wait for the pool
   ansible.builtin.import_tasks: wait.yml
   when: hadelect_is_first

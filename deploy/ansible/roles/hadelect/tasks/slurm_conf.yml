@@ -19,6 +19,9 @@
       {% if not hadelect_kept | select('match', '(?i) *MessageTimeout') | list %}
       MessageTimeout=30
       {% endif %}
+      {% if not hadelect_kept | select('match', '(?i) *(UnkillableStep|Message)Timeout') | list %}
+      UnkillableStepTimeout=150
+      {% endif %}
       {% for line in hadelect_kept %}
       {{ line }}
       {% endfor %}
