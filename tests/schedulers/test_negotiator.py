@@ -115,6 +115,13 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master is heard"
     head.knows(slots=f"<10.0.0.3:9618> {2**32}")
     assert head.severities() == []
+    head.log(line)
+    assert head.severities() == [], "its slots are heard, and its master is not yet"
+    head.knows()
+    head.log(line)
+    assert head.severities() == [Severity.NOT_READY]
+    head.log("** condor_collector (CONDOR_COLLECTOR) STARTING UP", times=1)
+    assert head.severities() == [], "the collector was restarted, perhaps with the right key"
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 Only the collector's log shows a refusal. An address counts as refused if it stands there more than
 once, and the collector has had no ad from that machine since then. If the log says that slots were
-refused, only a slot shows that all is well again.
+refused, only a slot shows that all is well again. What an earlier collector refused does not count.
 """
 
 import contextlib
@@ -21,6 +21,7 @@ REFUSAL = re.compile(
     re.MULTILINE,
 )
 ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
+STARTED = "(CONDOR_COLLECTOR) STARTING UP"
 REMEMBERED_SECONDS = 660  # A daemon of HTCondor tries again every five minutes.
 MOST_BYTES = 2**20  # One look reads at most so much of the log.
 SHOWN = 3
@@ -47,7 +48,7 @@ class Refusals:
             return
         heard = {kind: _heard(tools, collector, *kind) for kind in (MASTERS, SLOTS)}
         for (address, kind), times in list(self._times.items()):
-            if heard[kind].get(address, 0) > times[-1]:
+            if max(heard[one].get(address, 0) for one in (kind, SLOTS)) > times[-1]:
                 del self._times[address, kind]
         if refused := sorted({one for (one, _), times in self._times.items() if len(times) > 1}):
             has_slots = bool(heard[SLOTS].keys() - refused)
@@ -66,7 +67,10 @@ class Refusals:
             start = file.seek(max(offset if is_same else 0, found.st_size - MOST_BYTES))
             lines = file.read(MOST_BYTES).rpartition(b"\n")[0]
         self._read = (found.st_ino, start + len(lines))
-        for stamp, unknown, denied, of_slots in REFUSAL.findall(lines.decode(errors="replace")):
+        _, has_started, text = lines.decode(errors="replace").rpartition(STARTED)
+        if has_started:
+            self._times = {}
+        for stamp, unknown, denied, of_slots in REFUSAL.findall(text):
             at = _time_of(stamp) or (time.time() if inode else 0)
             key = unknown or denied, SLOTS if of_slots else MASTERS
             self._times[key] = [*self._times.get(key, [])[-1:], at]
