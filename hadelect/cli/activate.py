@@ -138,15 +138,16 @@ def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str
     finally:
         signal.signal(signal.SIGHUP, hangup)
         signal.signal(signal.SIGTERM, terminate)
-    report = machine.report
+    _print(machine.report, form)
+    sys.exit(Exit.OK if machine.report.ok else Exit.REFUSED)
+
+
+def _print(report: Report, form: str) -> None:
     if form == "json":
         click.echo(json.dumps(asdict(report), indent=2))
         return
-    for line in (
-        f"dry run, nothing was changed; afterwards: {report.text}"
-        if report.dry_run
-        else report.text
-    ).split("\n"):
+    preface = "dry run, nothing was changed; afterwards: " if report.dry_run else ""
+    for line in (preface + report.text).split("\n"):
         print_line(line)
     if report.steps:
         print_line("Next, in this order:")
@@ -220,7 +221,7 @@ class ThisMachine:
             how = f"{plan.doubt}. To begin on this machine, run `{HADELECT} activate --here`"
             if survey.me.runs_own_scheduler:
                 raise SetupError(how)
-            plan = Plan(Act.WAIT, how)
+            plan, self.report.ok = Plan(Act.WAIT, f"NO SCHEDULER RUNS: {how}"), False
         match plan.act:
             case Act.CUT_OVER:
                 self._cut_over(survey, wait)
@@ -357,14 +358,18 @@ class ThisMachine:
             if survey.me.runs_own_scheduler or survey.stored is Stage.CUTTING_OVER:
                 self._start_own_scheduler()
         except SetupError as error:
-            return f"the old scheduler could not be put back: {error}"
+            return (
+                f"the old scheduler could not be put back: {error}\nNO SCHEDULER MAY BE RUNNING."
+                f" Repair the cause. Then run `{HADELECT} activate --here`, or start the old one"
+            )
         if not self._own.pid():
             return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
-        lines = [f"the old scheduler runs again. Repair this, and repeat `{HADELECT} activate`"]
+        lines = [f"the old scheduler runs again. You can repeat `{HADELECT} activate`"]
         if changes:
             lines += [
-                "until then, commands on this machine work only with the old configuration.",
+                "until then, commands on this machine work only with the old configuration."
+                " Change it back only if you give up:",
                 *_in_lines(changes),
             ]
         return "\n".join(lines)

@@ -52,8 +52,8 @@ class Activation:
     def event(self) -> ActivationChanged:
         if self.stage is Stage.WAITING:
             return ActivationChanged(
-                f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs."
-                " If the pool has a leader already, run that command on this member"
+                f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs,"
+                " or ran last. If the pool has a leader already, run that command on this member"
             )
         if self.stage is Stage.DEACTIVATED:
             return ActivationChanged(

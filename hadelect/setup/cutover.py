@@ -18,6 +18,7 @@ from hadelect.core.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.activation import Stage
 from hadelect.schedulers.recipe import SetupError
 
+LAST = "The one where the scheduler runs, or ran, comes last."
 LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stages may lead.
 
 
@@ -145,12 +146,13 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
         lacking = [f"the scheduler runs on {running[0]}: run `{HADELECT} activate` there"]
     elif survey.missing and not begins_here:  # --lost is no advice here.
         names = ", ".join(one.name for one in survey.missing)
-        lacking = [f"run `{HADELECT} activate` on {names}, last where the scheduler runs"]
+        lacking = [f"run `{HADELECT} activate` on the other machines ({names}). {LAST}"]
     elif holders and me not in holders and not lacking:
         names = " or ".join(one.name for one in holders)
         lacking = [f"this machine has no state: run `{HADELECT} activate` on {names}"]
     if begins_here and lacking:
-        raise SetupError("\n".join(["the pool cannot begin here:", *lacking]))
+        first = "If the scheduler runs on another machine, leave --here out on this one."
+        raise SetupError("\n".join([f"the pool cannot begin here yet. {first}", *lacking]))
     if lacking or as_standby:
         return Plan(Act.WAIT, "\n".join(lacking))
     if not holders:
@@ -168,7 +170,7 @@ def _not_prepared(survey: Survey) -> Iterator[str]:
         if one in survey.missing:
             yield (
                 f"{one.name} does not answer ({one.why_silent}): run `{HADELECT} activate` there."
-                " If the scheduler runs there too, as a backup does, add --standby. If that"
+                " If it runs only a backup of the scheduler, add --standby there. If that"
                 f" machine is dead, add `--lost {one.name}` here"
             )
         elif one.stage is Stage.DEACTIVATED:

@@ -66,6 +66,9 @@ def test_the_cut_over_comes_too_early(cluster):
     printed = first.sh("hadelect activate", code=1)
     assert "cm2:51450 does not answer" in printed
     assert "login:51450 does not answer" in printed
+    first.sh("echo MesageTimeout=30 >> /etc/slurm/slurm.conf")
+    assert "key: MesageTimeout" in first.sh("hadelect activate --lost cm2", code=1)
+    first.sh("sed -i /Mesage/d /etc/slurm/slurm.conf")
     assert "no majority" in first.sh("hadelect activate --lost cm2 --lost login", code=1)
     assert first.pids_of("slurmctld") == pids
 

@@ -192,6 +192,14 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
     assert given == (("CONDOR_CONFIG", f"{home}/condor_config"),)
 
 
+def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, home: Path):
+    with (home / "condor_config").open("a") as file:
+        file.write(f"SPOOL = {home}/never/made\n")
+    assert "copy /etc/condor from" in machine.init("--scheduler", "htcondor").stdout
+    recipe, pool = recipe_of(machine)
+    assert "copy /etc/condor from" in str(recipe.hindrances(pool))
+
+
 def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
     options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *ADDRESS, "--state")
     assert "SPOOL of HTCondor's other" in machine.init(*options, home, code=1).stderr

@@ -6,6 +6,7 @@ from pathlib import Path
 from hadelect.config import parser, values
 from hadelect.config.model import ControlleeSpec
 from hadelect.core import pool_name
+from hadelect.core.pool_name import HADELECT
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in
@@ -140,7 +141,23 @@ NEGOTIATOR_ARGS = -f
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
         )
         collectors = [Step(text, (line,)) for line in self._collector_line(pool)]
-        return [*super().hindrances(pool), *collectors]
+        return [*self._central_manager(pool), *collectors]
+
+    def _central_manager(self, pool: Pool) -> list[Step]:
+        """HTCondor makes the directory of the priorities when it first starts."""
+        if not pool.replicates or pool.state[0].parent.is_dir():
+            return super().hindrances(pool)
+        text = (
+            "HTCondor has never run on this machine. It needs the pool's CONDOR_HOST, key and"
+            " token: copy /etc/condor from the present central manager. Then start it without a"
+            " negotiator:"
+        )
+        start = (self._installation(FOR_THE_MASTER), "systemctl enable --now condor")
+        return [*super().hindrances(pool), Step(text, start)]
+
+    def clients(self, pool: Pool) -> list[Step]:
+        text = "Check that every machine of HTCondor's pool knows all central managers:"
+        return [Step(text, (f"{HADELECT} check pool",))]
 
     def preparations(self, pool: Pool) -> list[Step]:
         write = (
@@ -153,7 +170,7 @@ NEGOTIATOR_ARGS = -f
             " may ignore a central manager for minutes after its reboot:"
         )
         return [
-            *super().hindrances(pool),
+            *self._central_manager(pool),
             Step(write, (*self._collector_line(pool), *FOR_A_DEAD_COLLECTOR)),
             Step(restart, ("condor_restart -schedd",)),
         ]

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from hadelect.schedulers.machine import account_of
+from hadelect.schedulers.machine import account_of, find_tool, run_tool
 from hadelect.schedulers.recipe import Step, short_name
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
@@ -19,6 +19,7 @@ MESSAGE_TIMEOUT = 30  # Seconds: so long commands should wait for a slurmctld th
 UNKILLABLE_FACTOR = 5  # slurm.conf(5) wants UnkillableStepTimeout so many times MessageTimeout.
 TIMEOUTS = ("messagetimeout", "unkillablesteptimeout")
 PRIMARY_PROGRAMS = ("slurmctldprimaryonprog", "slurmctldprimaryoffprog")
+ANSWER_SECONDS = 10
 SCRIPT_BYTES = 1 << 16
 SACKD_SOCKET = "/run/slurm/sack.socket"
 CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - No file is made.
@@ -74,6 +75,17 @@ def lacking_here(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
     is_named = "SLURM_SACK_KEY" in environ or "SLURM_SACK_JWKS" in environ
     if _has_own_auth(conf) and not is_named and not any(map(os.path.exists, keys)):
         yield Step(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
+
+
+def unreadable(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
+    """Only Slurm knows its keywords. With a wrong one, the old slurmctld could not be put back."""
+    tool = find_tool("scontrol", program)
+    if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
+        return
+    asked = (tool, "show", "hostnames", "any")  # This asks no slurmctld.
+    ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)})
+    if ran.code and (lines := re.findall(r"error: (.*Pars(?:e|ing) error.*)", ran.errors)):
+        yield Step(f"Correct {conf.path}, because Slurm cannot read it: {'; '.join(lines[:2])}")
 
 
 def _has_own_auth(conf: SlurmConf) -> bool:

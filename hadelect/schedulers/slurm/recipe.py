@@ -110,6 +110,7 @@ SLURMCTLD_START_GRACE  = 120
         """The timeouts hinder nothing. They come with the controller's line, to save an edit."""
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.lacking_here(conf, self.environ))
+        steps += conflicts.unreadable(conf, self.program, self.environ)
         if ip is None:
             return [*steps, *self._without_address(pool)]
         steps += conflicts.lines_in_the_way(conf, ip)
@@ -129,8 +130,8 @@ SLURMCTLD_START_GRACE  = 120
             moving = controllers.moving_controller(conf, pool.members, ip)
             lines = [str(moving), *conflicts.timeout_lines(conf)]
         text = (
-            "After the cut-over, make the same changes to slurm.conf on every other machine of the"
-            " cluster, and restart slurmd. It then has these lines:"
+            "When hadelect runs the scheduler, make the same changes to slurm.conf on every other"
+            " machine, also on a witness, and restart slurmd. It then has these lines:"
         )
         return [*self._configless(str(ip)), Step(text, tuple(lines))]
 

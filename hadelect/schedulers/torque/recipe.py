@@ -110,7 +110,7 @@ PBS_SERVER_START_GRACE  = 120
         return steps
 
     def clients(self, pool: Pool) -> list[Step]:
-        text = "After the cut-over, tell the clients on every other machine where pbs_server is:"
+        text = "When hadelect runs pbs_server, tell the clients on every other machine:"
         return [Step(text, (self._name_servers(self._wanted_servers(pool)), RESTART_TRQAUTHD))]
 
     def hindrances_without_pool(self, pool: Pool) -> list[Step]:

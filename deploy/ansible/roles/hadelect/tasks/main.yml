@@ -16,6 +16,8 @@
     argv: "{{ hadelect_command + ['activate', '--format', 'json'] + (['--standby'] if hadelect_stop_other_schedulers | bool else []) }}"
   register: hadelect_prepared
   changed_when: hadelect_prepared.rc == 0 and (hadelect_prepared.stdout | from_json).changed
+  # A machine that is prepared may also ask where the pool shall begin. The next task answers that.
+  failed_when: not hadelect_prepared.stdout or 'stage' not in hadelect_prepared.stdout | from_json
   when: hadelect_is_voter and not hadelect_is_first
 
 - name: Cut over
