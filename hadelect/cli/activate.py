@@ -367,11 +367,8 @@ class ThisMachine:
         changes = self._own.recipe.hindrances_without_pool(self._own.pool)
         lines = [f"the old scheduler runs again. You can repeat `{HADELECT} activate`"]
         if changes:
-            lines += [
-                "until then, commands on this machine work only with the old configuration."
-                " Change it back only if you give up:",
-                *_in_lines(changes),
-            ]
+            meanwhile = "until then, commands on this machine fail. Only if you give up, do this:"
+            lines += [meanwhile, *_in_lines(changes)]
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:

@@ -203,14 +203,14 @@ def test_the_options_and_variables_of_the_unit(slurm: Slurm, tmp_path: Path):
     other = slurm.conf.rename(tmp_path / "other.conf")
     (tmp_path / "default").write_text(
         f"#SLURMCTLD_OPTIONS=-R\nSLURMCTLD_OPTIONS=\"-Dvc --systemd -L '/a b' \\\n-i\"\n"
-        f"SLURM_CONF={other} \nTOKEN='secret'\n"
+        f"SLURM_CONF={other} \nTOKEN='hunter2'\n"
     )
     printed = slurm.init()
     spec = load(slurm.machine.conf).controllee
     assert spec.argv[1:] == ("-v", "-L", "/a b")
     assert dict(spec.environment)["SLURM_CONF"] == str(other)
     assert all(words in printed for words in ("leaves out -c", "leaves out -i", "needs TOKEN,"))
-    assert "secret" not in printed + slurm.machine.conf.read_text()
+    assert "hunter2" not in printed + slurm.machine.conf.read_text()
 
 
 def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path, monkeypatch):
