@@ -23,7 +23,8 @@ hadelect demo --for 5
 rm -r /usr/lib/hadelect/current/lib/python*/site-packages/click
 rpm --upgrade --nodeps --force /run/hadelect-*.rpm
 hadelect certs
-hadelect --pool-name b init --scheduler '/bin/sleep 9877' --members 127.0.0.1,10.77.0.2 | grep had@b
+hadelect --pool-name b init --scheduler '/bin/sleep 9877' --members 127.0.0.1,10.77.0.2 |
+    grep 'pool-name b activate'
 test -e /usr/lib/systemd/system/hadelect-had@.service
 test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect-had.service
 test -e /usr/lib/firewalld/services/hadelect.xml -a -e /usr/share/zsh/site-functions/_hadelect

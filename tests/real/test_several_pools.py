@@ -9,6 +9,7 @@ import pytest
 
 from tests.real import manual
 from tests.real.machines import Machine, Site, on_all
+from tests.real.packages import CHECKOUT
 
 PAGE = "several-pools.md"
 PROGRAM = "/usr/local/sbin/queued"
@@ -210,8 +211,12 @@ def test_from_git_to_the_package(site: Site, later_package: Path) -> None:
     """Templates that were copied by hand hide those of the package, as plain units do."""
     login = site.machines[2]
     template = "/etc/systemd/system/hadelect-had@.service"
-    login.sh(f"cp /usr/lib/systemd/system/hadelect-had@.service {template}")
+    login.sh("cp -aH /usr/lib/hadelect/current /opt/clone")
+    command = '#!/bin/sh\nexec /opt/clone/bin/python -P -m hadelect.cli.main "$@"\n'
+    login.write("/usr/local/bin/hadelect", command)
+    login.write(template, (CHECKOUT / "deploy/systemd/hadelect-had@.service").read_text())
     login.sh("hadelect --pool-name own init --scheduler '/bin/sleep 9876' --members login,cm2")
+    login.sh("chmod +x /usr/local/bin/hadelect")
     login.sh("systemctl enable --now hadelect-had@own; apt-get remove -y hadelect")
     login.sh("systemctl is-active hadelect-had@own")
     (printed,) = manual.install([login], later_package)
