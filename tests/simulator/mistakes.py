@@ -3,7 +3,7 @@
 from random import Random
 from typing import TYPE_CHECKING
 
-from hadelect.core.events import PeerRefused
+from hadelect.core.events import ActivationChanged, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.faults import Faults
@@ -50,6 +50,30 @@ def found_second_pool(world: World, dice: Random) -> None:
         reinstall(machine, "its own")
         world.run_for(10_000 + 5 * world.referees.slowest.lease_ms)
         reinstall(machine, right)
+
+
+def boot_after_deactivate(world: World, dice: Random) -> None:
+    """A head node is off during `deactivate --lost`, and is then switched on. In mode majority it
+    must start no scheduler. This ends the day, because the pool stays deactivated.
+    """
+    leader = world.machines[world.leaders()[0]]
+    assert leader.daemon is not None
+    rules = leader.daemon.rules
+    heads = [name for name in rules.identity.members if name != leader.name]
+    if rules.identity.arbitration is not Arbitration.MAJORITY or rules.hold or not heads:
+        return
+    world.referees.settled = False
+    lost = world.machines[dice.choice(heads)]
+    lost.power_off()
+    for machine in world.machines.values():
+        if machine.daemon is not None:
+            machine.daemon.feed(ActivationChanged("it is deactivated", is_deactivated=True))
+    leader.power_off()
+    started = world.counters["schedulers started"]
+    lost.power_on()
+    world.run_for(20_000 + 3 * world.referees.slowest.lease_ms)
+    if world.counters["schedulers started"] != started:
+        world.referees.broken(f"a scheduler has started although only {lost.name} is active")
 
 
 class Clone:

@@ -35,7 +35,7 @@ from tests.simulator.drawing import (
 )
 from tests.simulator.faults import Faults
 from tests.simulator.limits import LimitReached
-from tests.simulator.mistakes import found_second_pool
+from tests.simulator.mistakes import boot_after_deactivate, found_second_pool
 from tests.simulator.operator_day import OperatorDay, milder
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import (
@@ -53,6 +53,7 @@ LOOK_MS = 50  # How often liveness is looked at.
 CALM_MS = 15_000
 CONSENT_MS = 20_000  # How long an operator lets a pool without a leader alone.
 FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
+DEACTIVATED = 16  # One of so many bad days ends with `boot_after_deactivate`.
 LOCKED = 1 / 4  # So many pools are in mode lock.
 KINDS = {"bad": 7, "aimed": 3, "harmless": 2, "last": 1}  # How often each kind of day is drawn.
 
@@ -94,6 +95,8 @@ def bad_day(
     world.counters[f"{kind} days"] += 1
     try:
         live_through(world, dice, kind)
+        if kind == "bad" and seed % DEACTIVATED == DEACTIVATED - 1:
+            boot_after_deactivate(world, dice)
     except LimitReached:
         pass  # It is counted, and the log says so.
     except BrokenPromise as broken:
