@@ -28,9 +28,9 @@ from hadelect import __version__
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HADELECT
-from hadelect.core.text import promise_in_words
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import promise_in_words
 from hadelect.runtime import refused_start, stand_in
 from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 from hadelect.runtime.member import Member, MemberDeps

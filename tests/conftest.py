@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import settings
 
-from hadelect.core import pool_name
+from hadelect.core.texts import pool_name
 
 _skipped: list[str] = []
 

@@ -1,4 +1,4 @@
-"""Every command that hadelect advises is right for a pool with a name (core/pool_name.py)."""
+"""Every command that hadelect advises is right for a pool with a name (core/texts/pool_name.py)."""
 
 import ast
 import re
@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from hadelect.cli.main import COMMANDS
-from hadelect.core import pool_name
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.runtime.admin.http import web_page
 from tests.processes import ROOT
 
@@ -16,7 +16,7 @@ WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, po
 COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b(?! would)"  # "… would not start" advises nothing.
 FOR_ONE_POOL = re.compile(rf"{COMMAND}|`hadelect $|hadelect-(?:had|replication|monitor)\b")
 # These describe the product, or have a configuration of their own.
-NO_ADVICE = ("config/schema.py", "core/pool_name.py", "demo/", "pb/")
+NO_ADVICE = ("config/schema.py", "core/texts/pool_name.py", "demo/", "pb/")
 
 
 def faults_in(source: str) -> Iterator[str]:

@@ -25,7 +25,7 @@ from hadelect.cli.replication import adoption_at_start
 from hadelect.cli.survey import ANSWER_SECONDS, take_survey
 from hadelect.cli.targets import check_socket, loaded, pool_to_change
 from hadelect.config.load import load
-from hadelect.core.pool_name import HAD_UNIT, HADELECT, SUFFIX
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, SUFFIX
 from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
 from hadelect.runtime import activation, refused_start
 from hadelect.runtime.activation import Activation, Stage

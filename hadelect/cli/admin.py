@@ -39,7 +39,7 @@ from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,

@@ -14,7 +14,7 @@ from hadelect.cli.output import Failure
 from hadelect.config import values
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, PoolView
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import (

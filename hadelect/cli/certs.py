@@ -29,8 +29,8 @@ from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.runtime.net.tls import DAY, WARNED
 from hadelect.schedulers.recipe import SetupError, Step

@@ -20,7 +20,7 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
-from hadelect.core.text import promise_in_words
+from hadelect.core.texts.sentences import promise_in_words
 from hadelect.runtime.config_checks import CHECKS, Check, Refusal, Subject, findings
 from hadelect.runtime.membership import rules_of
 from hadelect.schedulers.table import advice_on

@@ -36,8 +36,8 @@ from hadelect.cli.targets import (
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
-from hadelect.core.pool_name import HAD_UNIT
-from hadelect.core.text import not_known, stranger
+from hadelect.core.texts.pool_name import HAD_UNIT
+from hadelect.core.texts.sentences import not_known, stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import refused_start

@@ -25,7 +25,7 @@ from hadelect.cli.output import Exit, Failure, PluginStatus, counted, print_line
 from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrillRequest,

@@ -136,7 +136,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
 def print_next_steps(arguments: tuple[str, ...]) -> None:
     """`arguments`: those that this `hadelect had` was given."""
     from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
-    from hadelect.core.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
+    from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 
     start = f"{HADELECT} {shlex.join(('had', *arguments))}"
     if SYSTEMD_RUNS.is_dir():

@@ -31,7 +31,7 @@ from hadelect.cli.targets import pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
-from hadelect.core.text import position
+from hadelect.core.texts.sentences import position
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest
 from hadelect.runtime.telemetry.history import FILE, Excerpt, excerpt
 from hadelect.runtime.telemetry.history import entry_of as change_of

@@ -19,7 +19,7 @@ from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.places import conf_of
 from hadelect.config.replication import daemons_of
 from hadelect.config.values import Settings
-from hadelect.core import pool_name
+from hadelect.core.texts import pool_name
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named

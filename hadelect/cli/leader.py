@@ -14,7 +14,7 @@ from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, print_line
 from hadelect.cli.targets import on_this_machine, pool_to_ask, status_json
 from hadelect.config.model import PoolView
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 
 HTTP_SECONDS = 0.3
 RETRY_SECONDS = 0.2

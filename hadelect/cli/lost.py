@@ -12,7 +12,7 @@ from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, 
 from hadelect.cli.output import counted
 from hadelect.cli.targets import pool_to_ask
 from hadelect.config.errors import printable
-from hadelect.core.log_events import Kind
+from hadelect.core.texts.log_events import Kind
 from hadelect.runtime.telemetry.milestones import event_of
 
 Loss = dict[str, Any]

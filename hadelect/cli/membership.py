@@ -49,8 +49,8 @@ from hadelect.config.errors import Refused, printable
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
-from hadelect.core.pool_name import HADELECT
-from hadelect.core.text import stranger
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
     ChangeMembersRequest,

@@ -30,7 +30,7 @@ from hadelect.config.errors import printable
 from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.failures import (
     CLOCKS_APART,

@@ -6,7 +6,7 @@ from math import inf
 from typing import Any
 
 from hadelect.cli.output import age
-from hadelect.core.text import without_operator
+from hadelect.core.texts.sentences import without_operator
 from hadelect.runtime.clock import stamp_at
 from hadelect.runtime.telemetry.leaders import (
     Answers,

@@ -112,7 +112,7 @@ class Reason(click.ParamType[str]):
     name = "TEXT"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        from hadelect.core.text import LONGEST_REASON, shortened  # noqa: PLC0415 - as in Time
+        from hadelect.core.texts.sentences import LONGEST_REASON, shortened  # noqa: PLC0415 - as in Time
 
         text = value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         return shortened(text, LONGEST_REASON)

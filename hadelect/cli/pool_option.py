@@ -60,7 +60,7 @@ def follow_config(config: str | None) -> None:
 
 def follow_file(path: str, name: str) -> None:
     """Take the name from a carried file. Raises Failure (1) if another pool was named."""
-    from hadelect.core.pool_name import in_words  # noqa: PLC0415 - See rule 3.
+    from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
 
     context = click.get_current_context()
     if (named := _named(context)) is not None and named != name:
@@ -104,7 +104,7 @@ def _switch_to(context: click.Context, name: str) -> None:
 
 def _select(context: click.Context, name: str) -> None:
     """Raises ValueError."""
-    from hadelect.core import pool_name  # noqa: PLC0415 - See rule 3.
+    from hadelect.core.texts import pool_name  # noqa: PLC0415 - See rule 3.
 
     before = pool_name.chosen()
     pool_name.choose(name)

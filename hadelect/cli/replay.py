@@ -28,7 +28,7 @@ from hadelect.core.record import (
     Snapshot,
     Step,
 )
-from hadelect.core.text import happening, line
+from hadelect.core.texts.sentences import happening, line
 from hadelect.core.vocabulary import Millis, public_name
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in

@@ -38,8 +38,8 @@ from hadelect.cli.status import Text, console, table_of
 from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_same_pool
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import lag_in_words
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub

@@ -36,9 +36,9 @@ from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
-from hadelect.core.text import Topic, survives
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import Topic, survives
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
 from hadelect.runtime.admin.health import (
     RUNNING,

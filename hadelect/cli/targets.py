@@ -14,7 +14,7 @@ from hadelect.config.errors import ConfigError, Refused, printable
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 
 P = ParamSpec("P")
 T = TypeVar("T")

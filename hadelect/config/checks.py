@@ -16,7 +16,7 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import Kind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
-from hadelect.core.pool_name import SUFFIX
+from hadelect.core.texts.pool_name import SUFFIX
 
 LONGEST_POOL = 255  # Characters.
 LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.

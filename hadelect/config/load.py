@@ -27,7 +27,7 @@ from hadelect.config.schema import builtins
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 
 # A placeholder while errors are collected; it never leaves this module.
 _NOBODY = Address("", "localhost", 0)

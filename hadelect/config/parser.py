@@ -15,8 +15,8 @@ from pathlib import Path
 
 from hadelect.config import places, schema
 from hadelect.config.errors import ConfigError, Finding, Place, Refused, printable
-from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.texts import pool_name
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
 #

@@ -3,7 +3,7 @@
 import contextlib
 from pathlib import Path
 
-from hadelect.core import pool_name
+from hadelect.core.texts import pool_name
 
 DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
 POOLS = "pools"  # This directory lies beside DEFAULT_PATH, and has one directory for each name.

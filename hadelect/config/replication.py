@@ -15,7 +15,7 @@ from hadelect.config.errors import Refused, Unresolved
 from hadelect.config.model import Address, Config, ErrandSpec, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import Settings
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
 SHORTEST_KEY = 16  # Bytes.

@@ -14,8 +14,8 @@ from collections.abc import Iterable
 from enum import Enum
 
 from hadelect.config import places
-from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.texts import pool_name
 
 
 class Kind(Enum):

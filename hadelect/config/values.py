@@ -29,8 +29,8 @@ from hadelect.config.schema import (
     Variable,
     builtins,
 )
-from hadelect.core import pool_name
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import LONGEST_LEASE_MS
 
 _OPERATORS: dict[type, Callable[[float, float], float]] = {

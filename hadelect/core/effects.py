@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import Protocol, assert_never
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Message, Probe, ProbeReply
-from hadelect.core.versions import StateMark
+from hadelect.core.replication.versions import StateMark
+from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import (
     Cause,
     CommandKind,

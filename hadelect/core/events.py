@@ -1,9 +1,9 @@
 """Everything that can happen to a member."""
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import DeathProof, Hello, Message, ServiceReport
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import (
     ConfigId,
     ControlleeState,

@@ -7,23 +7,10 @@
 
 from typing import assert_never
 
-from hadelect.core import (
-    candidate,
-    commands,
-    controllee,
-    cooldown,
-    drain,
-    hold,
-    leader,
-    marks,
-    mode,
-    pool_config,
-    replica_gate,
-    resign,
-    twins,
-    voter,
-)
 from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
+from hadelect.core.election import candidate, leader, resign, voter
+from hadelect.core.election.lease import remember, shorten_embargo
+from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import (
     ActivationChanged,
     ChangePool,
@@ -58,8 +45,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.lease import remember, shorten_embargo
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.membership import drain, hold, mode, pool_config, twins
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -98,11 +84,12 @@ from hadelect.core.queries import (
     unverified_peer,
     with_doubt,
 )
-from hadelect.core.replica_gate import UNKNOWN_YET
-from hadelect.core.roles import change_role, to_passive, wait_again
+from hadelect.core.scheduler import actions, cooldown, lifecycle, marks, start_gate
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Promise, State
-from hadelect.core.text import Topic, happening, reason
-from hadelect.core.text import because as in_words
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.sentences import Topic, happening, reason
+from hadelect.core.texts.sentences import because as in_words
 from hadelect.core.vocabulary import (
     CALL_MS,
     LOCK,
@@ -220,7 +207,7 @@ def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
         handle(pool_config.rules_in_force(own, state), state, event)
         pool_config.go_on(own, state)
     if state.record is not before.record and hold_of(state) != hold_of(before):
-        controllee.on_hold_changed(pool_config.rules_in_force(own, state), state)
+        lifecycle.on_hold_changed(pool_config.rules_in_force(own, state), state)
     return state.decision()
 
 
@@ -244,17 +231,17 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
     if state.leaderless is not None:
         hold.go_on(rules, state, state.leaderless)
     if rules.errands:
-        commands.tell_leader(rules, state)
+        actions.tell_leader(rules, state)
     if state.ending and state.leading is None:
         resign.write_clean_record(rules, state)
 
 
 def keep_marked(rules: Rules, state: Draft) -> None:
     """Send a new state mark to the voters at once, and start the scheduler when they have it."""
-    replica_gate.ask_again_if_outdated(rules, state)
-    if replica_gate.mark_start(rules, state):
+    start_gate.ask_again_if_outdated(rules, state)
+    if start_gate.mark_start(rules, state):
         leader.say_alive(rules, state)
-    replica_gate.start_if_marked(rules, state)
+    start_gate.start_if_marked(rules, state)
 
 
 def on_quitting(state: Draft, event: Event) -> None:
@@ -279,33 +266,33 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
         case DeathNotice():
             resign.on_notice(rules, state, event)
         case SupervisorReady():
-            controllee.on_supervisor_ready(rules, state, event)
+            lifecycle.on_supervisor_ready(rules, state, event)
         case OrphanStillRunning():
-            controllee.on_leftover(rules, state, event)
+            lifecycle.on_leftover(rules, state, event)
         case ForeignControllee():
-            controllee.on_foreign(rules, state, event)
+            lifecycle.on_foreign(rules, state, event)
         case ActivationChanged():
-            controllee.on_activation(rules, state, event)
+            lifecycle.on_activation(rules, state, event)
         case ReadinessChanged():
-            controllee.on_readiness(state, event)
+            lifecycle.on_readiness(state, event)
         case ServiceChanged():
-            controllee.on_service(rules, state, event)
+            lifecycle.on_service(rules, state, event)
         case ServiceLogged():
             state.emit(event.event, warning=event.warning)
         case SchedulerStuck():
-            controllee.on_stuck(rules, state, event)
+            lifecycle.on_stuck(rules, state, event)
         case ControlleeChanged():
-            controllee.on_controllee(rules, state, event)
+            lifecycle.on_controllee(rules, state, event)
         case CommandFinished():
-            controllee.on_ran(rules, state, event)
+            lifecycle.on_ran(rules, state, event)
         case ReplicaChanged():
-            controllee.on_replica(rules, state, event)
+            lifecycle.on_replica(rules, state, event)
         case ReplicationLogged():
             state.emit(logged(Kind.REPLICATION, message=event.because), warning=event.warning)
         case Persisted():
             on_persisted(rules, state, event)
         case PersistFailed():
-            controllee.on_persist_failed(rules, state, event)
+            lifecycle.on_persist_failed(rules, state, event)
         case Reloaded():
             on_reloaded(rules, state, event)
         case _:
@@ -321,7 +308,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
         case Drain():
             drain.on_drain(rules, state, event)
         case Retry():
-            controllee.on_retry(rules, state, event)
+            lifecycle.on_retry(rules, state, event)
         case ChangePool():
             pool_config.on_change(rules, state, event)
         case ForcePool():
@@ -329,7 +316,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
         case HoldPool():
             hold.on_hold(rules, state, event)
         case Restart():
-            controllee.on_restart(rules, state, event)
+            lifecycle.on_restart(rules, state, event)
         case Shutdown():
             resign.on_shutdown(rules, state, event)
         case _:
@@ -340,7 +327,7 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
     if state.durable < state.mode_serial:  # Others wait for it.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
-    controllee.store_works(state, written.serial)
+    lifecycle.store_works(state, written.serial)
     if has_new_mark:
         marks.on_stored(rules, state)
     candidate.on_own_vote_durable(rules, state, written)
@@ -564,7 +551,7 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
     late = Millis(state.now - tick.due)
     if late > rules.stall_ms and state.role is not Role.LEADER:
         on_stall(rules, state, late)
-    controllee.recover(state)
+    lifecycle.recover(state)
     if state.fitness.has_made_way and state.leading is not None and state.leaving is None:
         cooldown.watch_leader(rules, state)
     report(rules, state)
@@ -683,16 +670,16 @@ def could_lead(rules: Rules, state: State) -> bool:
     if state.durable < state.promise_serial:
         return False  # The disk may hang: then it could not even vote for itself.
     stopped = state.controllee.state is ControlleeState.STOPPED
-    return stopped and state.now >= state.embargo_until and replica_gate.is_current(rules, state)
+    return stopped and state.now >= state.embargo_until and start_gate.is_current(rules, state)
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
     if state.record.hold_expired:
         hold.end_expired(state)
     resign.resign_if_deserted(rules, state)
-    controllee.restart(rules, state)
-    commands.tick(state)
-    replica_gate.tick(rules, state)
+    lifecycle.restart(rules, state)
+    actions.tick(state)
+    start_gate.tick(rules, state)
     if state.leading and state.now >= state.leading.alive_due:
         leader.say_alive(rules, state)
 
@@ -725,7 +712,7 @@ def role_instants(rules: Rules, state: State) -> list[Millis]:
         case Role.LEADER:
             led = state.leading
             assert led is not None
-            own = (controllee.restart_due(state), commands.due(state), state.gate.retry_at)
+            own = (lifecycle.restart_due(state), actions.due(state), state.gate.retry_at)
             return [led.alive_due, led.authority_until, *(at for at in own if at is not None)]
     assert_never(state.role)
 
@@ -763,7 +750,7 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
         return
     state.report_due = state.now
     pool_config.keep_current_leader(rules, new, state)
-    commands.hooks_reloaded(rules, new, state)
-    commands.check_reloaded(rules, new, state)
+    actions.hooks_reloaded(rules, new, state)
+    actions.check_reloaded(rules, new, state)
     if state.leading:  # Tell the new lease at once. A narrower margin counts from its acks on.
         leader.say_alive(new, state)

@@ -6,7 +6,7 @@ digest) that the runtime checks. From a peer of another identity, only its Hello
 """
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import Replica, StateMark
+from hadelect.core.replication.versions import Replica, StateMark
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,

@@ -8,11 +8,12 @@ from collections.abc import Iterator
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Hello, PeerState
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.replication.versions import Replica
 from hadelect.core.state import LONG_AGO, PeerView, Promise, State
-from hadelect.core.text import (
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.sentences import (
     Reason,
     Topic,
     because,
@@ -22,7 +23,6 @@ from hadelect.core.text import (
     may_belong_elsewhere,
     stranger,
 )
-from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     CALL_MS,
     LOCK,

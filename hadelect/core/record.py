@@ -8,13 +8,14 @@ from enum import Enum
 from functools import cache
 from typing import Any, assert_never
 
-from hadelect.core import member, pool_name
+from hadelect.core import member
 from hadelect.core.blake2 import short_digest
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
 from hadelect.core.state import Decision, State
-from hadelect.core.text import change
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.sentences import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
 
 # --- The codec: every frozen dataclass of the core as JSON, and back ---

@@ -11,10 +11,10 @@ from typing import Self
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
 from hadelect.core.events import Drain
 from hadelect.core.frozen import Frozen, astuple, frozen_struct, replace
-from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState, ServiceReport
-from hadelect.core.text import not_known
-from hadelect.core.versions import Replica, Version
+from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
+from hadelect.core.texts.sentences import not_known
 from hadelect.core.vocabulary import (
     NO_TERM,
     Cause,

@@ -225,7 +225,7 @@ class PoolConfig:
 class Rules:
     """One member's configuration: the pool and its timing. Lengths are in milliseconds.
 
-    `hadelect/core/pool_config.py` puts the agreed lists and the agreed lease in.
+    `hadelect/core/membership/pool_config.py` puts the agreed lists and the agreed lease in.
     """
 
     me: Name

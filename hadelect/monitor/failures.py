@@ -17,8 +17,8 @@ from enum import Enum
 from itertools import islice
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
 from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
 from hadelect.runtime.telemetry.milestones import Mark, Milestone

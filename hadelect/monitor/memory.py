@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.monitor.failures import Failure, What
 from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write

@@ -22,9 +22,9 @@ from typing import Any, NoReturn
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load_replication, load_scheduler
 from hadelect.config.model import Config
-from hadelect.core import pool_name
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
+from hadelect.core.texts import pool_name
 from hadelect.replication.daemon import turns
 from hadelect.replication.daemon.daemon import DIRECTORY, Daemon, MemberDeps, Prepared, prepare
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError

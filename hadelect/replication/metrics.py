@@ -16,7 +16,7 @@ from prometheus_client import (
 )
 
 from hadelect import __version__
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Name
 from hadelect.runtime.net.tls import NEVER
 

@@ -20,8 +20,8 @@ from pathlib import Path
 from hadelect.config.errors import printable
 from hadelect.core.events import ActivationChanged
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.state import State
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb import control_pb2 as pb
 from hadelect.runtime.driver import Driver
 from hadelect.runtime.threads import in_a_daemon_thread

@@ -29,8 +29,8 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Message, Probe
-from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import OF_STATE, Millis, Name, Rules
 from hadelect.runtime.clock import boottime_ms

@@ -1,9 +1,9 @@
 """The lock of mode lock, as files in one directory; and the thread that uses them.
 
     id-1f0c…               names this lock: a member uses no other one that lies in its place
-    lock-17_term-65_…      the lock itself: all is in its name (core/lock.py)
+    lock-17_term-65_…      the lock itself: all is in its name (core/election/lock.py)
     list-65.2.json         the agreed configuration that this name names
-    mark-65.0_by-65_9e2…   the state mark, if the state is replicated (core/marks.py)
+    mark-65.0_by-65_9e2…   the state mark, if the state is replicated (core/scheduler/marks.py)
 
 1. Every look opens the directory anew, so that an NFS client asks its server.
 2. A lock is made once, by an operator or by the first member of a new pool. That member must
@@ -29,9 +29,7 @@ from urllib.parse import quote, unquote
 from hadelect.config.model import Config
 from hadelect.config.shared_place import are_all_here, is_private, unmounted
 from hadelect.core.effects import Record
-from hadelect.core.events import Event, PeerRefused, Received
-from hadelect.core.frozen import replace
-from hadelect.core.lock import (
+from hadelect.core.election.lock import (
     MARKS,
     Answers,
     Claim,
@@ -45,9 +43,11 @@ from hadelect.core.lock import (
     Write,
     queued,
 )
+from hadelect.core.events import Event, PeerRefused, Received
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Message
-from hadelect.core.pool_name import HADELECT
-from hadelect.core.versions import StateMark
+from hadelect.core.replication.versions import StateMark
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, Term
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.memory import config_from, config_to

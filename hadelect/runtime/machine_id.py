@@ -1,4 +1,5 @@
-"""Names this machine, so that the pool can tell two machines under one name apart (core/twins.py).
+"""Names this machine, so that the pool can tell two machines under one name apart
+(core/membership/twins.py).
 
 Nothing on a disk would do: twins boot one image, and a reinstalled machine must stay the same one.
 So the id comes from a network card. If it changes, the pool sees a new machine and accepts it.

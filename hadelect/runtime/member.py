@@ -25,12 +25,12 @@ from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
 from hadelect.core.events import CommandFinished, Event, MakeWay, Reloaded
-from hadelect.core.explain import explain
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
 from hadelect.core.state import Decision, State
-from hadelect.core.text import change, explained, happening, line, stranger, unfenced
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import change, explained, happening, line, stranger, unfenced
 from hadelect.core.vocabulary import LOCK, Arbitration, ControlleeState, Name, Role, Rules
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server

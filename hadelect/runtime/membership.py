@@ -12,7 +12,7 @@ from hadelect.config.errors import Refused
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,

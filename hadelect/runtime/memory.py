@@ -8,7 +8,7 @@ from typing import Any
 
 from hadelect.core.effects import Record
 from hadelect.core.frozen import as_stored, frozen_struct, replace, stored_names
-from hadelect.core.versions import StateMark, is_state_id
+from hadelect.core.replication.versions import StateMark, is_state_id
 from hadelect.core.vocabulary import MAX_TERM, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.supervisor import double_slot_file
 

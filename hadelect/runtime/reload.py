@@ -16,7 +16,7 @@ from hadelect.config.errors import CHANGED, ConfigError, from_to, printable
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import VARIABLES, Change
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.runtime.net.tls import KeyPair, TlsError, read_and_try
 from hadelect.runtime.supervisor_client import next_program
 from hadelect.runtime.telemetry import log

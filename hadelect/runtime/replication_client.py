@@ -24,7 +24,6 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from hadelect.config.model import Config
-from hadelect.core import planned_stop
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import (
     CommandFinished,
@@ -35,11 +34,12 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
-from hadelect.core.pool_name import HADELECT
-from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.replication.events import LeaderUpdate
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler import planned_stop
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.state import State
-from hadelect.core.versions import Replica
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import CommandKind, Millis, Name, Outcome, Rules
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.driver import Driver, Observer

@@ -16,7 +16,7 @@ from typing import TypeVar
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime import activation
 from hadelect.runtime.activation import Activation

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import is_same
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.table import program_of
 
 # Many programs keep files in these directories, and each machine needs its own.

@@ -17,8 +17,8 @@ from hadelect.config.shared_place import (
     mounts_to_guard,
     unmounted,
 )
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HADELECT, SUFFIX
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
 

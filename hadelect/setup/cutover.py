@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.activation import Stage
 from hadelect.schedulers.recipe import SetupError
 

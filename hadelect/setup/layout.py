@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config.model import TlsSpec
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HAD_UNIT, REPLICATION_UNIT
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.schedulers.recipe import SetupError, deploy
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of

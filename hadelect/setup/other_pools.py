@@ -18,8 +18,8 @@ from hadelect.config.model import Address
 from hadelect.config.schema import builtins
 from hadelect.config.service_address import Ip, service_address_of
 from hadelect.config.values import Settings
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.table import program_of
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, replication_port

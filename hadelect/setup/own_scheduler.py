@@ -10,7 +10,7 @@ from pathlib import Path
 
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HAD_UNIT, REPLICATION_UNIT
+from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign, scheduler_of
 from hadelect.schedulers.machine import listening_ports
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.config.parser import LARGEST_FILE, read_file
-from hadelect.core.pool_name import HADELECT, chosen, is_valid
+from hadelect.core.texts.pool_name import HADELECT, chosen, is_valid
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import Identity
 

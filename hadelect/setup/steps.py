@@ -5,7 +5,7 @@ import shlex
 from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
-from hadelect.core.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign
 from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.layout import Layout

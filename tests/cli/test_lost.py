@@ -1,7 +1,7 @@
 """`hadelect lost` reads the events of the members' histories."""
 
 from hadelect.cli.lost import lines_of, losses_in
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.texts.log_events import Kind, logged
 
 
 def entry(member, kind, **fields):

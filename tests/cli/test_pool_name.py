@@ -13,7 +13,7 @@ from hadelect.cli import pool_option
 from hadelect.cli.main import cli
 from hadelect.config import places
 from hadelect.config.load import load_in_spite_of_errors
-from hadelect.core import pool_name
+from hadelect.core.texts import pool_name
 
 NAME, CONFIG = "HADELECT_POOL_NAME", "HADELECT_CONFIG"
 

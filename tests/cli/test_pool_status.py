@@ -6,7 +6,7 @@ from google.protobuf.json_format import ParseDict
 
 from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
-from hadelect.core.text import stranger
+from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
     MemberStatus,

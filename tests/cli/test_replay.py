@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from hadelect.cli.main import cli
-from hadelect.core import pool_name
 from hadelect.core.events import Drain, Persisted, Tick
+from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import Millis
 from tests.runtime.telemetry.test_recorder import Life
 

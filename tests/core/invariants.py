@@ -1,6 +1,6 @@
 """Invariants: what is true of a member at every moment, whatever events it received."""
 
-from hadelect.core.pool_config import rules_in_force
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.state import State
 from hadelect.core.vocabulary import TERM_STRIDE, ControlleeState, Role, Rules
 

@@ -32,7 +32,6 @@ from hadelect.core.events import (
     SupervisorReady,
     Tick,
 )
-from hadelect.core.explain import explain, explain_peer
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot, step, wake_at
 from hadelect.core.messages import (
@@ -59,9 +58,10 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.queries import active_promise
+from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import State
-from hadelect.core.text import explained
-from hadelect.core.versions import Replica, Version
+from hadelect.core.texts.explain import explain, explain_peer
+from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import (
     Arbitration,
     Identity,

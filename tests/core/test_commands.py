@@ -25,12 +25,12 @@ from hadelect.core.events import (
     Shutdown,
     SupervisorReady,
 )
-from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
 from hadelect.core.member import wake_at
 from hadelect.core.messages import Goodbye, PreVote, PreVoteReply, Report, Resign, Vote
 from hadelect.core.state import Phase
-from hadelect.core.text import because, line
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import because, line
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,

@@ -14,7 +14,6 @@ from hadelect.core.events import (
     Shutdown,
     Tick,
 )
-from hadelect.core.explain import explain, explain_peer
 from hadelect.core.frozen import replace
 from hadelect.core.messages import (
     Goodbye,
@@ -24,7 +23,16 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.queries import failures_left
-from hadelect.core.text import CAUSES, REASONS, REFUSALS, Reason, Topic, explained, stranger
+from hadelect.core.texts.explain import explain, explain_peer
+from hadelect.core.texts.sentences import (
+    CAUSES,
+    REASONS,
+    REFUSALS,
+    Reason,
+    Topic,
+    explained,
+    stranger,
+)
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,

@@ -1,10 +1,10 @@
 """What is explained of replicated state: one's own copy, what a start waits for, who is behind."""
 
 from hadelect.core.events import CommandFinished, ControlleeChanged, Handover, ReplicaChanged
-from hadelect.core.explain import explain
 from hadelect.core.messages import Report
-from hadelect.core.text import explained
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
 from tests.core.member import A, B, D, Member, leader_of, rules_of, standing
 from tests.core.test_replica_gate import RULES, copy_of, elected, running, standby

@@ -1,13 +1,13 @@
 """A member whose scheduler may not use the replicated state takes no part in a planned move."""
 
 from hadelect.core.events import Drain, Handover, ReplicaChanged, Shutdown
-from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report
 from hadelect.core.queries import seniors_ahead, standing_of
-from hadelect.core.replica_gate import successor
 from hadelect.core.replication.events import Warned
-from hadelect.core.text import because
+from hadelect.core.scheduler.start_gate import successor
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import B, C, Member, sent, standing
 from tests.core.replication.test_saving import stopped

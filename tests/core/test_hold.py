@@ -16,12 +16,12 @@ from hadelect.core.events import (
     Restart,
     Tick,
 )
-from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, Report
-from hadelect.core.pool_config import rules_in_force
 from hadelect.core.queries import unfit_because
-from hadelect.core.text import Topic
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,

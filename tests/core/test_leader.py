@@ -13,6 +13,7 @@ from hadelect.core.effects import (
     Send,
     Start,
 )
+from hadelect.core.election.lease import majority_until, with_ack
 from hadelect.core.events import (
     ControlleeChanged,
     DeathNotice,
@@ -28,7 +29,6 @@ from hadelect.core.events import (
     SupervisorReady,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.lease import majority_until, with_ack
 from hadelect.core.messages import (
     Alive,
     AliveAck,

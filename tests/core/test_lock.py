@@ -6,10 +6,7 @@ from typing import Any
 import pytest
 
 from hadelect.core.effects import Answer, Record
-from hadelect.core.events import ForcePool, PeerRefused, Persisted
-from hadelect.core.explain import explain
-from hadelect.core.frozen import replace
-from hadelect.core.lock import (
+from hadelect.core.election.lock import (
     MARKS,
     Claim,
     FindClaim,
@@ -21,6 +18,8 @@ from hadelect.core.lock import (
     Write,
     queued,
 )
+from hadelect.core.events import ForcePool, PeerRefused, Persisted
+from hadelect.core.frozen import replace
 from hadelect.core.member import wake_at
 from hadelect.core.messages import (
     Alive,
@@ -39,9 +38,10 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.queries import lock_trouble, standing_of
+from hadelect.core.replication.versions import StateMark
 from hadelect.core.state import Phase
-from hadelect.core.text import Topic, promise_in_words
-from hadelect.core.versions import StateMark
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import Topic, promise_in_words
 from hadelect.core.vocabulary import (
     LOCK,
     Arbitration,

@@ -7,13 +7,14 @@ from pathlib import Path
 import hadelect.core
 from hadelect.core.effects import Emit
 from hadelect.core.events import Reloaded
-from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.record import decode, encode
-from hadelect.core.text import without_operator
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
+from hadelect.core.texts.sentences import without_operator
 from tests.core.member import Member, of, rules_of
 
 PACKAGE = Path(hadelect.core.__file__).parent.parent
-WRITERS = [*PACKAGE.glob("core/*.py"), *PACKAGE.glob("runtime/service/*.py")]
+CORE = set(PACKAGE.glob("core/**/*.py")) - set(PACKAGE.glob("core/replication/*.py"))
+WRITERS = [*CORE, *PACKAGE.glob("runtime/service/*.py")]
 SOURCES = [ast.parse(path.read_text()) for path in WRITERS]
 
 

@@ -2,15 +2,15 @@
 
 import pytest
 
-from hadelect.core import marks
 from hadelect.core.effects import Persist, Record, Start
+from hadelect.core.election.lock import Claim, Lock
 from hadelect.core.events import CommandFinished, Handover, Persisted, ReplicaChanged
-from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
-from hadelect.core.lock import Claim, Lock
 from hadelect.core.messages import Alive, Report, Vote, VoteRequest
-from hadelect.core.replica_gate import leader_update
-from hadelect.core.versions import NO_MARK, UNREPLICATED, Replica, StateMark
+from hadelect.core.replication.versions import NO_MARK, UNREPLICATED, Replica, StateMark
+from hadelect.core.scheduler import marks
+from hadelect.core.scheduler.start_gate import leader_update
+from hadelect.core.texts.explain import explain
 from hadelect.core.vocabulary import Arbitration, Millis, PoolConfig, PoolSettings, Role, Term
 from tests.core.member import (
     CLEAN,

@@ -5,8 +5,8 @@ import pytest
 from hadelect.core.effects import Answer, Record
 from hadelect.core.events import ForcePool, PeerRefused, Persisted
 from hadelect.core.frozen import replace
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import AliveAck, Hello, PreVote, PreVoteReply, Report
-from hadelect.core.pool_config import rules_in_force
 from hadelect.core.queries import standing_of, unfit_because, yields_to
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,

@@ -3,6 +3,7 @@
 import pytest
 
 from hadelect.core.effects import Answer, Run
+from hadelect.core.election.resign import handover_warning
 from hadelect.core.events import (
     Drain,
     Handover,
@@ -16,7 +17,6 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report, Resign
 from hadelect.core.queries import best_successor, declines, standing_of
-from hadelect.core.resign import handover_warning
 from hadelect.core.vocabulary import Arbitration, CommandKind, Millis, Outcome, Role
 from tests.core import test_replica_gate as gate
 from tests.core.member import (

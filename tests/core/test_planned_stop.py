@@ -1,10 +1,10 @@
 """What a leader waits for when the daemons around it are stopped."""
 
-from hadelect.core import planned_stop
 from hadelect.core.effects import EndLeadership
 from hadelect.core.events import Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Goodbye
+from hadelect.core.scheduler import planned_stop
 from hadelect.core.vocabulary import Arbitration, Millis
 from tests.core.member import A, B, C, ack, leader_of, of, reasons, rules_of, with_peer
 

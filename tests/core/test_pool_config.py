@@ -3,6 +3,7 @@
 import pytest
 
 from hadelect.core.effects import Answer, Persist, Record, Send
+from hadelect.core.election.lease import majority_until
 from hadelect.core.events import (
     ChangePool,
     ForcePool,
@@ -14,7 +15,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.lease import majority_until
+from hadelect.core.membership.pool_config import rules_in_force, with_config
 from hadelect.core.messages import (
     Hello,
     HoldsConfig,
@@ -24,10 +25,9 @@ from hadelect.core.messages import (
     Report,
     VoteRequest,
 )
-from hadelect.core.pool_config import rules_in_force, with_config
 from hadelect.core.queries import failures_left, unfit_because
-from hadelect.core.replica_gate import UNKNOWN_YET
-from hadelect.core.text import misfit
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET
+from hadelect.core.texts.sentences import misfit
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     TERM_STRIDE,

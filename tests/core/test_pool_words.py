@@ -2,8 +2,8 @@
 
 import pytest
 
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 
 
 @pytest.fixture(autouse=True)

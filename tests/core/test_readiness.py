@@ -2,11 +2,11 @@
 
 from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Handover, Persisted, ReadinessChanged
-from hadelect.core.explain import explain
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, PreVote, PreVoteReply, Report
 from hadelect.core.queries import best_successor, seniors_ahead, standing_of
-from hadelect.core.text import because
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import Millis, Role
 from tests.core.member import A, B, C, Member, leader_of, reasons, rules_of, sent, standing
 

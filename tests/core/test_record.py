@@ -30,7 +30,7 @@ from hadelect.core.record import (
     stepped,
 )
 from hadelect.core.state import Decision, State
-from hadelect.core.text import happening
+from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import Millis, Rules
 from tests.core.member import A, B, C, Member, hash_of, leader_of, rules_of, say_alive
 from tests.core.test_anything import FOUND, RULES, STEPS, possible

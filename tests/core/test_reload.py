@@ -25,7 +25,6 @@ from hadelect.core.events import (
     Persisted,
     Reloaded,
 )
-from hadelect.core.explain import standing_rules
 from hadelect.core.frozen import replace
 from hadelect.core.messages import (
     Alive,
@@ -38,7 +37,8 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.state import Phase
-from hadelect.core.text import Topic
+from hadelect.core.texts.explain import standing_rules
+from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,

@@ -30,7 +30,9 @@ from hadelect.core.messages import (
 )
 from hadelect.core.queries import copy_now, standing_of, unfit_because
 from hadelect.core.queries import copy_of as copy_of_peer
-from hadelect.core.replica_gate import (
+from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.scheduler.start_gate import (
     UNKNOWN_YET,
     age,
     copy_refusal,
@@ -41,8 +43,6 @@ from hadelect.core.replica_gate import (
     prepare,
     too_old,
 )
-from hadelect.core.replication.events import UNKNOWN_MS
-from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_TERM,

@@ -12,10 +12,10 @@ from hadelect.core.events import (
     ServiceChanged,
     ServiceLogged,
 )
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Alive, JobIds, ServiceReport
 from hadelect.core.queries import standing_of
-from hadelect.core.text import happening
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core import test_replica_gate as gate
 from tests.core.member import B, Member, leader_of, of, reasons, rules_of, sent

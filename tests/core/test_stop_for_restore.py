@@ -3,8 +3,8 @@
 from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
 from hadelect.core.events import ReadinessChanged, Restart, Shutdown
 from hadelect.core.queries import is_idle, standing_of
-from hadelect.core.replica_gate import leader_update
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.vocabulary import CommandKind, ControlleeState
 from tests.core.member import B, Member, leader_of, of, rules_of
 from tests.core.test_commands import DONE, begins, ended, running_with, tree

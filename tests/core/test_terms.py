@@ -15,7 +15,7 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.queries import has_learned, known_term, next_own_term, obstacle, standing_of
-from hadelect.core.versions import Replica, Version
+from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
     TERM_LEAP,

@@ -46,7 +46,6 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import (
     AliveAck,
     AskHandover,
@@ -70,8 +69,17 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.text import asked, difference, happening, line, promise_in_words, unfenced, words
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.sentences import (
+    asked,
+    difference,
+    happening,
+    line,
+    promise_in_words,
+    unfenced,
+    words,
+)
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,

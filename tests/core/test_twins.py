@@ -2,12 +2,12 @@
 
 import pytest
 
-from hadelect.core import twins
 from hadelect.core.effects import Record
 from hadelect.core.events import ForeignControllee, PeerRefused
 from hadelect.core.frozen import replace
+from hadelect.core.membership import twins
+from hadelect.core.membership.pool_config import rules_in_force, settings_with
 from hadelect.core.messages import Hello, Report
-from hadelect.core.pool_config import rules_in_force, settings_with
 from hadelect.core.queries import standing_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
 from tests.core.member import A, B, C, Member, ack, reasons, rules_of, standing

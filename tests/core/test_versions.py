@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.core.versions import (
+from hadelect.core.replication.versions import (
     ENDS_KEPT,
     BreakCause,
     Lineage,

@@ -21,7 +21,7 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.queries import obstacle, reached
-from hadelect.core.versions import NO_MARK
+from hadelect.core.replication.versions import NO_MARK
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,

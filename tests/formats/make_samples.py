@@ -18,7 +18,7 @@ from hadelect.core import messages as say
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, Phase, Provenance
-from hadelect.core.versions import BreakCause, Lineage, Replica, TermEnd, Version
+from hadelect.core.replication.versions import BreakCause, Lineage, Replica, TermEnd, Version
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,

@@ -13,7 +13,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
-from hadelect.core.versions import StateMark
+from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime import store
 from hadelect.runtime.memory import FORMAT, Memory, Voters, encode

@@ -15,7 +15,7 @@ import pytest
 
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import Break, BreakCause, Origin, TermEnd
+from hadelect.core.replication.versions import Break, BreakCause, Origin, TermEnd
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files.catalog import FORMAT, Catalog
 from hadelect.replication.files.disk import StoreError

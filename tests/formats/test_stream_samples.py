@@ -13,7 +13,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import BreakCause, as_break
+from hadelect.core.replication.versions import BreakCause, as_break
 from hadelect.core.vocabulary import Arbitration, Identity, Name
 from hadelect.pb import election_pb2, replication_pb2
 from hadelect.replication.network import wire

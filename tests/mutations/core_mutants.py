@@ -5,7 +5,7 @@ from tests.mutations.mutant import Mutant, aimed, explored, story, test
 PROMISES = (
     Mutant(
         "votes whatever it promised",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if promise and not is_owed_to(state, promise, sender):\n",
         "    if promise and not promise.leader:\n",
         "a vote is a promise of silence: two majorities share this voter",
@@ -13,7 +13,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while its own tree may live",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if state.controllee.state is not ControlleeState.STOPPED:\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "the winner starts beside a tree that is still dying here",
@@ -21,7 +21,7 @@ PROMISES = (
     ),
     Mutant(
         "votes against a live leader",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if leader_lives(state, now) and not is_hearsay(",
         "    if not leader_lives(state, now) and not is_hearsay(",
         "one member that is deaf moves the leader (promise 2)",
@@ -29,7 +29,7 @@ PROMISES = (
     ),
     Mutant(
         "believes the double of a leader",
-        "core/voter.py",
+        "core/election/voter.py",
         " and state.told_at <= state.heard_at:",
         ":",
         "a second daemon under the leader's name is elected beside it",
@@ -37,7 +37,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while mute",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
@@ -45,7 +45,7 @@ PROMISES = (
     ),
     Mutant(
         "votes before it is ready",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.embargo_until:\n",
         "something of an earlier life may still run here",
@@ -53,7 +53,7 @@ PROMISES = (
     ),
     Mutant(
         "votes without a working disk",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if state.fitness.store:\n        return VoteDenial.NO_STORE\n",
         "",
         "a promise that is nowhere written is forgotten",
@@ -61,7 +61,7 @@ PROMISES = (
     ),
     Mutant(
         "votes before its vote is durable",
-        "core/lease.py",
+        "core/election/lease.py",
         "state.persist(record, vote)\n",
         "state.persist(record)\n    state.do(vote)\n",
         "killed between the two it votes again, for another",
@@ -69,7 +69,7 @@ PROMISES = (
     ),
     Mutant(
         "acks before its promise is durable",
-        "core/lease.py",
+        "core/election/lease.py",
         "alive.term)), ack)\n",
         "alive.term)))\n    state.do(ack)\n",
         "the leader counts on a promise that a crash forgets",
@@ -77,7 +77,7 @@ PROMISES = (
     ),
     Mutant(
         "acks without a promise",
-        "core/lease.py",
+        "core/election/lease.py",
         "    state.promise = Promise(alive.term, leader, until,",
         "    state.promise = Promise(alive.term, leader, state.now,",
         "the leader's authority grows, the voter's silence does not",
@@ -97,7 +97,7 @@ PROMISES = (
     ),
     Mutant(
         "any word of a silent leader is an answer to our question",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "        return  # Not an answer to our last probes.\n",
         "        pass\n",
         "one who sends old answers in a dead leader's name keeps everybody from taking over",
@@ -105,7 +105,7 @@ PROMISES = (
     ),
     Mutant(
         "a longer lease is not written down",
-        "core/lease.py",
+        "core/election/lease.py",
         "    longest = longest_owed(state, alive.lease_ms)\n",
         "    longest = state.record.longest_lease_ms or alive.lease_ms\n",
         "after a crash it is silent for too short a time",
@@ -113,7 +113,7 @@ PROMISES = (
     ),
     Mutant(
         "acks for what a later record takes back",
-        "core/lease.py",
+        "core/election/lease.py",
         "alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))\n",
         "True\n",
         "a power cut leaves the shorter lease on disk: it is silent for too short a time",
@@ -121,7 +121,7 @@ PROMISES = (
     ),
     Mutant(
         "counts acks of an earlier leadership",
-        "core/leader.py",
+        "core/election/leader.py",
         "    if ack.term != state.term and ",
         "    if not ack.term and ",
         "the silence that was promised then is over: two controllees",
@@ -129,7 +129,7 @@ PROMISES = (
     ),
     Mutant(
         "a vote promises no silence",
-        "core/lease.py",
+        "core/election/lease.py",
         "    until = promise_end(state, sender, asked.lease_ms)\n",
         "    until = state.now\n",
         "the winner's first lease is backed by nobody",
@@ -137,7 +137,7 @@ PROMISES = (
     ),
     Mutant(
         "any secret is a proof",
-        "core/lease.py",
+        "core/election/lease.py",
         "    return bool(secret) and hashlib",
         "    return bool(secret) or hashlib",
         "a forged or mixed-up notice voids the promises to a living leader",
@@ -199,7 +199,7 @@ RESTARTS = (
     ),
     Mutant(
         "a clean stop forgets its promise",
-        "core/resign.py",
+        "core/election/resign.py",
         "        promised_until=promise.until if promise else Millis(0),\n",
         "        promised_until=Millis(0),\n",
         "`systemctl restart` of a voter makes room for a second leader",
@@ -207,7 +207,7 @@ RESTARTS = (
     ),
     Mutant(
         "a clean stop forgets that it was mute",
-        "core/resign.py",
+        "core/election/resign.py",
         "        embargo_until=Millis(max(0, state.embargo_until)),\n",
         "        embargo_until=Millis(0),\n",
         "two restarts after a wipe, and it speaks too early",
@@ -226,7 +226,7 @@ RESTARTS = (
 AUTHORITY = (
     Mutant(
         "authority lasts a lease too long",
-        "core/lease.py",
+        "core/election/lease.py",
         "            ends.append(latest_first[others_needed - 1])\n",
         "            ends.append(Millis(latest_first[others_needed - 1] + rules.lease_ms))\n",
         "its voters are free while it still leads",
@@ -234,7 +234,7 @@ AUTHORITY = (
     ),
     Mutant(
         "authority counts from the receipt of the ack",
-        "core/lease.py",
+        "core/election/lease.py",
         "    until = Millis(ack.sent_at + lease_ms)\n",
         "    until = Millis(leading.alive_due + lease_ms)\n",
         "a message that was under way for long makes a lease longer than the silence",
@@ -242,7 +242,7 @@ AUTHORITY = (
     ),
     Mutant(
         "authority with one ack too few",
-        "core/lease.py",
+        "core/election/lease.py",
         "        others_needed = len(one) // 2 + 1 - (rules.me in one)\n",
         "        others_needed = max(1, len(one) // 2 - (rules.me in one))\n",
         "a minority of five keeps its leader beside the majority's",
@@ -250,7 +250,7 @@ AUTHORITY = (
     ),
     Mutant(
         "an ack of one who follows another counts",
-        "core/leader.py",
+        "core/election/leader.py",
         "    if standing.leader != rules.me:\n",
         "    if standing.leader is rules:\n",
         "it has promised its silence to the other",
@@ -258,7 +258,7 @@ AUTHORITY = (
     ),
     Mutant(
         "an ack of a mute member names the leader",
-        "core/voter.py",
+        "core/election/voter.py",
         "    if is_vote_embargoed(rules, state, state.now):\n",
         "    if state.now < 0:\n",
         "it may have voted for a later candidate and forgotten it",
@@ -274,7 +274,7 @@ AUTHORITY = (
     ),
     Mutant(
         "no margin between SIGKILL and the end of authority",
-        "core/lease.py",
+        "core/election/lease.py",
         "    deadline = max(leading.deadline, due)\n",
         "    deadline = max(leading.deadline, until)\n",
         "the tree still dies when the next one starts",
@@ -282,7 +282,7 @@ AUTHORITY = (
     ),
     Mutant(
         "a lease is acked before its configuration is on disk",
-        "core/lease.py",
+        "core/election/lease.py",
         " and state.durable >= state.config_serial else 0",
         " else 0",
         "after a crash it is silent for the old lease only",
@@ -290,7 +290,7 @@ AUTHORITY = (
     ),
     Mutant(
         "the second write of a change hides the lease of the first",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "config=config, longest_lease_ms=owed,",
         "config=config,",
         "acks wait for a slow disk: a reload ends the controllee (promise 2)",
@@ -298,7 +298,7 @@ AUTHORITY = (
     ),
     Mutant(
         "the first deadline counts from the victory",
-        "core/leader.py",
+        "core/election/leader.py",
         "        deadline=due,\n",
         "        deadline=Millis(state.now + rules.lease_ms - rules.margin_ms),\n",
         "votes that took long to come make the first lease too long",
@@ -306,7 +306,7 @@ AUTHORITY = (
     ),
     Mutant(
         "a deadline is never extended",
-        "core/lease.py",
+        "core/election/lease.py",
         "        state.do(Extend(state.term, deadline))\n",
         "        pass\n",
         "every controllee is killed after a lease (promise 2)",
@@ -314,7 +314,7 @@ AUTHORITY = (
     ),
     Mutant(
         "mode none: authority outlasts the last Alive by two leases",
-        "core/lease.py",
+        "core/election/lease.py",
         "    until = Millis(state.now + rules.lease_ms)\n",
         "    until = Millis(state.now + 2 * rules.lease_ms)\n",
         "a frozen leader's controllee runs beside the next one",
@@ -322,7 +322,7 @@ AUTHORITY = (
     ),
     Mutant(
         "mode none: the senior of two leaders yields",
-        "core/leader.py",
+        "core/election/leader.py",
         "    elif not outranks(rules,",
         "    elif outranks(rules,",
         "after a partition the wrong one stays, or none",
@@ -330,7 +330,7 @@ AUTHORITY = (
     ),
     Mutant(
         "mode none: yields to a senior leader at the first word of others",
-        "core/leader.py",
+        "core/election/leader.py",
         "told_of=(rival, heard_at))\n    return False\n",
         "told_of=(rival, heard_at))\n    return True\n",
         "who was frozen while that one died ends the next one's controllee",
@@ -338,7 +338,7 @@ AUTHORITY = (
     ),
     Mutant(
         "mode majority: an earlier leadership ends a later one",
-        "core/leader.py",
+        "core/election/leader.py",
         "        if rival.term > state.term:\n",
         "        if rival.term != state.term:\n",
         "an echo of the past moves the leader",
@@ -352,7 +352,7 @@ AUTHORITY = (
 CANDIDATES = (
     Mutant(
         "wins with one vote too few",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "        return rules.has_majority(candidacy.grants) and",
         "        return len(candidacy.grants) >= rules.majority - 1 and",
         "two win at once",
@@ -360,7 +360,7 @@ CANDIDATES = (
     ),
     Mutant(
         "asks again before others could answer",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "max(wait, candidacy.trip_ms + OVERTAKEN_MS)",
         "wait",
         "where an answer takes longer than a round nobody is ever elected",
@@ -376,7 +376,7 @@ CANDIDATES = (
     ),
     Mutant(
         "two that split the votes ask again in step",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    if bound_to_others(candidacy):",
         "    if not rules.voters:",
         "nobody leads although a majority hears each other",
@@ -386,7 +386,7 @@ CANDIDATES = (
     ),
     Mutant(
         "counts its own vote before it is durable",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    granted = (rules.me,) if durable else ()\n",
         "    granted = (rules.me,)\n",
         "killed and started again it votes for another in the same term",
@@ -394,7 +394,7 @@ CANDIDATES = (
     ),
     Mutant(
         "counts votes for an earlier claim",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    if (vote.term, vote.sent_at) == (candidacy.term, candidacy.since):\n",
         "    if vote.term == candidacy.term:\n",
         "the voter's silence began before the lease that it is counted for",
@@ -405,7 +405,7 @@ CANDIDATES = (
     ),
     Mutant(
         "leads on votes that are worth nothing any more",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    elif authority_until - claimed_margin(rules, candidacy.lease_ms) <= state.now:\n",
         "    elif authority_until + rules.lease_ms <= state.now:\n",
         "it starts after its deadline",
@@ -440,7 +440,7 @@ CANDIDATES = (
     ),
     Mutant(
         "mode none: does not wait for those it reaches",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    silent = unanswered(rules, state, candidacy)\n",
         "    silent = ()\n",
         "two lead that can talk",
@@ -448,7 +448,7 @@ CANDIDATES = (
     ),
     Mutant(
         "mode none: a round without an answer is absence",
-        "core/candidate.py",
+        "core/election/candidate.py",
         "    return silent == (leader,) or state.now - state.since >= rules.lease_ms\n",
         "    return True\n",
         "a connection that stalls for a second makes two leaders",
@@ -456,7 +456,7 @@ CANDIDATES = (
     ),
     Mutant(
         "mode none: no term above those of who follows nobody",
-        "core/leader.py",
+        "core/election/leader.py",
         "        take_higher_term(rules, state)\n\n\ndef yield_to",
         "        pass\n\n\ndef yield_to",
         "to the others a leader that lost its memory is over: they ask and are refused for ever",
@@ -467,7 +467,7 @@ CANDIDATES = (
     ),
     Mutant(
         "gives up without a word",
-        "core/roles.py",
+        "core/election/roles.py",
         "        state.send(rules.peers, Withdraw(candidacy.term))\n",
         "        pass\n",
         "its voters are bound for a lease: nobody leads",
@@ -494,7 +494,7 @@ CANDIDATES = (
 ENDINGS = (
     Mutant(
         "a cut-off leader calls itself unfit",
-        "core/resign.py",
+        "core/election/resign.py",
         "Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT",
         "Cause.UNFIT",
         "the history and the monitor blame the member for the network",
@@ -502,7 +502,7 @@ ENDINGS = (
     ),
     Mutant(
         "leaves the lead, not its controllee",
-        "core/roles.py",
+        "core/election/roles.py",
         "        state.do(EndLeadership(state.term, kill=True, because=because))\n",
         "",
         "the tree runs until its deadline, beside a member that follows another",
@@ -510,15 +510,15 @@ ENDINGS = (
     ),
     Mutant(
         "resigns before its tree is dead",
-        "core/resign.py",
-        "    commands.stop(rules, state, leaving)\n",
-        "    commands.stop(rules, state, leaving)\n    resign(rules, state, leaving)\n",
+        "core/election/resign.py",
+        "    actions.stop(rules, state, leaving)\n",
+        "    actions.stop(rules, state, leaving)\n    resign(rules, state, leaving)\n",
         "the successor starts beside it",
         aimed(0, 8),
     ),
     Mutant(
         "a third member's word ends a leadership",
-        "core/resign.py",
+        "core/election/resign.py",
         "    if proof.leader != sender and not proves(state, proof):\n",
         "    if proof.leader == '':\n",
         "whoever is mistaken frees the voters of a living leader",
@@ -526,7 +526,7 @@ ENDINGS = (
     ),
     Mutant(
         "a notice needs no secret",
-        "core/resign.py",
+        "core/election/resign.py",
         "    if not proves(state, proof) or Leadership",
         "    if Leadership",
         "any datagram frees the voters of a living leader",
@@ -534,7 +534,7 @@ ENDINGS = (
     ),
     Mutant(
         "an echo of a dead leader is followed",
-        "core/voter.py",
+        "core/election/voter.py",
         "    if theirs in state.released:\n",
         "    if theirs in ():\n",
         "its voters promise silence to a dead one",
@@ -542,7 +542,7 @@ ENDINGS = (
     ),
     Mutant(
         "what cannot be killed counts as dead",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "state=ControlleeState.STOP_FAILED)\n",
         "state=ControlleeState.STOPPED)\n",
         "a handover moves beside a tree in state D",
@@ -558,7 +558,7 @@ ENDINGS = (
     ),
     Mutant(
         "a vote for a term that was led",
-        "core/voter.py",
+        "core/election/voter.py",
         "    newest = max(state.record.term, state.record.led, state.term)\n",
         "    newest = state.record.term\n",
         "the fencing token goes backwards",
@@ -593,7 +593,7 @@ ENDINGS = (
     ),
     Mutant(
         "a withdrawal of somebody else frees a voter",
-        "core/voter.py",
+        "core/election/voter.py",
         "    if promise is None or (promise.term, promise.leader) != (withdrawn.term, sender):\n",
         "    if promise is None:\n",
         "the loser's word voids the promise to the winner",
@@ -601,7 +601,7 @@ ENDINGS = (
     ),
     Mutant(
         "HAD_POST_STOP gets the term of whoever leads by now",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "term = of or state.term",
         "term = state.term",
         "with another's fencing token it takes down what that one has put up",
@@ -617,15 +617,15 @@ ENDINGS = (
     ),
     Mutant(
         "a restart overtakes HAD_POST_STOP",
-        "core/controllee.py",
-        "None if commands.is_pending(state, CommandKind.POST_STOP) else state.restart_at\n",
+        "core/scheduler/lifecycle.py",
+        "None if actions.is_pending(state, CommandKind.POST_STOP) else state.restart_at\n",
         "state.restart_at\n",
         "the hook takes down what the running controllee needs",
         test("core/test_commands.py::test_a_restart_waits_for_post_stop"),
     ),
     Mutant(
         "a start without a tree is tried again and again",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "(state.restart_at is not None or starts)\n",
         "state.restart_at is not None\n",
         "nothing runs while a fit member could lead",
@@ -636,7 +636,7 @@ ENDINGS = (
 MEMBERS = (
     Mutant(
         "an older list is taken",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "    if config.id < id_of(mine) or not is_ours(",
         "    if not is_ours(",
         "a member counts votes by a list that the others have left",
@@ -644,7 +644,7 @@ MEMBERS = (
     ),
     Mutant(
         "one majority is enough during a change",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "for one in (now, before) if one])",
         "for one in (now,) if one])",
         "the old and the new list each elect a leader",
@@ -652,7 +652,7 @@ MEMBERS = (
     ),
     Mutant(
         "a leader goes on although its new voters have promised nothing",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "new.is_alone or majority_until(new, acked) >= leading.authority_until\n",
         "True\n",
         "its authority runs out: a change ends the scheduler",
@@ -662,7 +662,7 @@ MEMBERS = (
     ),
     Mutant(
         "a leader changes a list that it has not offered in its own term",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "    if config.term != mine:\n        return replace(config, term=mine)\n",
         "",
         "what an earlier leader offered counts as newer than what is agreed",
@@ -672,7 +672,7 @@ MEMBERS = (
     ),
     Mutant(
         "a candidate with an older list gets a vote",
-        "core/voter.py",
+        "core/election/voter.py",
         "    if has_older_config(state, sender, asked.config):\n",
         "    if False:\n",
         "it counts the votes of members that were removed",
@@ -680,7 +680,7 @@ MEMBERS = (
     ),
     Mutant(
         "only the leader tells a member that it was removed",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "[name for name in old.peers if name not in new.peers]",
         "[]",
         "mode none: cut off from the leader alone, it runs a second scheduler",
@@ -688,7 +688,7 @@ MEMBERS = (
     ),
     Mutant(
         "who is being removed may lead",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "members=now.members, witnesses=now.witnesses + leaving)",
         "members=now.members + leaving, witnesses=now.witnesses)",
         "the change that removes it ends its scheduler",
@@ -696,7 +696,7 @@ MEMBERS = (
     ),
     Mutant(
         "mode none: a list counts before all have it",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "        return all(name in offer.holders for name in there)\n",
         "        return any(name in offer.holders for name in there)\n",
         "members that hear each other go by two lists",
@@ -704,7 +704,7 @@ MEMBERS = (
     ),
     Mutant(
         "the end of an earlier change is taken for the success of the next",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "if is_done and change and change.settings == config.now else None",
         "if is_done and change else None",
         "an expired pause stays in the agreed configuration",
@@ -712,7 +712,7 @@ MEMBERS = (
     ),
     Mutant(
         "who was off while all others were replaced stays alone",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "    return has_listened and not was_alone and not reached(rules, state, state.now)\n",
         "    return False\n",
         "mode none: it starts a second scheduler",
@@ -723,7 +723,7 @@ MEMBERS = (
 HOLDS = (
     Mutant(
         "who keeps the scheduler needs the votes of the others",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "    if settings.hold and not settings.hold.length_ms:\n",
         "    if False:\n",
         "work on the network ends the scheduler",
@@ -731,7 +731,7 @@ HOLDS = (
     ),
     Mutant(
         "a hold begins without all voters",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "        needed += [name for name in electors(own, before) if name not in absent]\n",
         "        pass\n",
         "with one lost disk, a majority knows nothing of it",
@@ -739,7 +739,7 @@ HOLDS = (
     ),
     Mutant(
         "others wait no longer than the holder",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         " * 6 // 5",
         "",
         "two schedulers if the clocks are slewed apart",
@@ -747,7 +747,7 @@ HOLDS = (
     ),
     Mutant(
         "the holder's last lease outlasts its time",
-        "core/leader.py",
+        "core/election/leader.py",
         "state.now + rules.lease_ms <= state.record.held_until",
         "state.now <= state.record.held_until",
         "the others elect a leader beside the holder",
@@ -763,7 +763,7 @@ HOLDS = (
     ),
     Mutant(
         "the holder counts on a hold that it ends",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "        return replace(record, held_until=Millis(0))\n",
         "        pass\n",
         "the others elect a leader beside the holder",
@@ -779,7 +779,7 @@ HOLDS = (
     ),
     Mutant(
         "two holds are taken for one",
-        "core/hold.py",
+        "core/membership/hold.py",
         "asked_at=state.now",
         "asked_at=0",
         "the others elect a leader beside the holder",
@@ -787,7 +787,7 @@ HOLDS = (
     ),
     Mutant(
         "an outdated member gives a holder up",
-        "core/hold.py",
+        "core/membership/hold.py",
         "    if leader_lives(state, state.now):\n",
         '    return ""\n    if False:\n',
         "it overrules a later pause: two controllees",
@@ -795,7 +795,7 @@ HOLDS = (
     ),
     Mutant(
         "an interrupted hold is completed",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "config.before if is_dropped else config.now",
         "config.now",
         "a voter does not know of it",
@@ -803,7 +803,7 @@ HOLDS = (
     ),
     Mutant(
         "a pause counts before the others know of it",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "for one in (now, before) if one])",
         "for one in (now,) if one])",
         "the others elect a leader beside the one that needs no votes",
@@ -828,7 +828,7 @@ HOLDS = (
     ),
     Mutant(
         "a paused scheduler is started again",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    elif rules.paused and state.now < leading.deadline:\n",
         "    elif False:\n",
         "it runs while somebody works on its files",
@@ -839,7 +839,7 @@ HOLDS = (
 LOCKS = (
     Mutant(
         "the lock is taken although its holder may still lead",
-        "core/lock.py",
+        "core/election/lock.py",
         "self._now >= self._seen_at + promise_length(self._lease_ms):",
         "self._now > self._seen_at:",
         "two members lead",
@@ -847,7 +847,7 @@ LOCKS = (
     ),
     Mutant(
         "an earlier rename counts as the one of this heartbeat",
-        "core/lock.py",
+        "core/election/lock.py",
         "        last = max(self._used, self._newest.number)\n",
         "        last = self._newest.number\n",
         "the holder counts on more time than the others give it",
@@ -857,7 +857,7 @@ LOCKS = (
     ),
     Mutant(
         "a shorter lease stands in the name at once",
-        "core/lock.py",
+        "core/election/lock.py",
         "max(Millis(sent_at + lease_ms), self._owed_until)\n",
         "Millis(sent_at + lease_ms)\n",
         "the holder leads for the longer one",
@@ -865,7 +865,7 @@ LOCKS = (
     ),
     Mutant(
         "the lock goes to a member that does not know the newest configuration",
-        "core/lock.py",
+        "core/election/lock.py",
         "            if denial is None and asked.config < claim.config:\n",
         "            if False:\n",
         "another member leads although the pool is paused",
@@ -892,7 +892,7 @@ MISTAKES = (
     ),
     Mutant(
         "a member forgets which lock is the pool's",
-        "core/lock.py",
+        "core/election/lock.py",
         "            yield from self._ask(Remember(message.standing.lock))\n",
         "",
         "it leads on a lock of its own after a reboot",
@@ -900,7 +900,7 @@ MISTAKES = (
     ),
     Mutant(
         "an older copy of the lock is believed",
-        "core/lock.py",
+        "core/election/lock.py",
         "        return self._claim.number < self._newest.number\n",
         "        return False\n",
         "it says that nobody leads",
@@ -924,7 +924,7 @@ MISTAKES = (
     ),
     Mutant(
         "a clone learns that it needs no votes",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         "state.was_double = state.was_double or hello.double",
         "state.was_double = hello.double and bool(hello.config)",
         "it leads as soon as nobody refuses it",
@@ -940,7 +940,7 @@ MISTAKES = (
     ),
     Mutant(
         "a holder that is alone writes a newer value",
-        "core/pool_config.py",
+        "core/membership/pool_config.py",
         'voters) if rules.elects_itself else ""',
         'voters) if False else ""',
         "a disable that has ended wins against its end",
@@ -948,7 +948,7 @@ MISTAKES = (
     ),
     Mutant(
         "a disable without a leader begins beside a scheduler",
-        "core/hold.py",
+        "core/membership/hold.py",
         "    return standing.controllee.state is ControlleeState.STOPPED\n",
         "    return True\n",
         "the last leader's scheduler cannot be killed",
@@ -956,7 +956,7 @@ MISTAKES = (
     ),
     Mutant(
         "both halves may disable",
-        "core/hold.py",
+        "core/membership/hold.py",
         "    if rules.voters[0] in absent:",
         "    if False:",
         "each side of a split runs a scheduler",
@@ -975,7 +975,7 @@ NAMES_AND_MOVES = (
     ),
     Mutant(
         "the second twin counts before the first one is given up",
-        "core/twins.py",
+        "core/membership/twins.py",
         "== machine else NEITHER\n",
         "== machine else machine\n",
         "the leader and the second twin agree, and the others still elect with the first",
@@ -991,7 +991,7 @@ NAMES_AND_MOVES = (
     ),
     Mutant(
         "a standby is drained without asking",
-        "core/drain.py",
+        "core/membership/drain.py",
         "    if pending.waits_for and state.now",
         "    if False and state.now",
         "two drains at the same moment leave no scheduler",
@@ -999,7 +999,7 @@ NAMES_AND_MOVES = (
     ),
     Mutant(
         "a leader makes way without a cooldown",
-        "core/resign.py",
+        "core/election/resign.py",
         "replace(state.fitness, trouble=trouble, has_made_way=True)",
         "state.fitness",
         "the scheduler moves in circles",
@@ -1007,7 +1007,7 @@ NAMES_AND_MOVES = (
     ),
     Mutant(
         "only the holder writes a hold into the lock",
-        "core/lock.py",
+        "core/election/lock.py",
         " or (config.now.hold and self._denial(None) is None)",
         "",
         "a head that has lost its disk leads beside the holder of a disable",

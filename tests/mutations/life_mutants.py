@@ -5,7 +5,7 @@ from tests.mutations.mutant import Mutant, story, test
 PROBES = (
     Mutant(
         "a probe that cannot be run counts as failed",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    elif ran.outcome is Outcome.UNKNOWN:\n",
         "    elif ran.outcome is None:\n",
         "a deleted script ends every scheduler of the pool, one after the other",
@@ -13,7 +13,7 @@ PROBES = (
     ),
     Mutant(
         "no start grace",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    elif check.passed or state.now >= check.grace_until:\n",
         "    else:\n",
         "a scheduler that reads its state for a minute is never let finish",
@@ -21,7 +21,7 @@ PROBES = (
     ),
     Mutant(
         "one success forgives nothing",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "passed=True, failures=0, because",
         "passed=True, because",
         "three failures in a month end a healthy scheduler",
@@ -29,7 +29,7 @@ PROBES = (
     ),
     Mutant(
         "another probe inherits the failures",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    if new.check_digest != rules.check_digest:\n",
         "    if new.check_digest == 0:\n",
         "the reload that corrects a probe ends the scheduler",
@@ -40,7 +40,7 @@ PROBES = (
 HOOKS = (
     Mutant(
         "a HAD_PRE_START that cannot be run does not veto",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    if ran.outcome is not Outcome.DONE:\n        resign_unfit(",
         "    if ran.outcome is Outcome.FAILED:\n        resign_unfit(",
         "the scheduler starts where its disk was to be mounted first",
@@ -48,7 +48,7 @@ HOOKS = (
     ),
     Mutant(
         "HAD_PRE_STOP is skipped",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    if runs and CommandKind.PRE_STOP in rules.errands:\n",
         "    if not runs and CommandKind.PRE_STOP in rules.errands:\n",
         "what it was to save before the stop is lost",
@@ -56,7 +56,7 @@ HOOKS = (
     ),
     Mutant(
         "a start that outlived its authority goes on",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    if leading.deadline <= state.now:\n",
         "    if leading.deadline <= 0:\n",
         "a slow HAD_PRE_START starts beside the next leader",
@@ -64,7 +64,7 @@ HOOKS = (
     ),
     Mutant(
         "hooks run side by side",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    if hooks.running or not hooks.waiting:\n",
         "    if not hooks.waiting:\n",
         "HAD_POST_STOP takes down what HAD_PRE_START is putting up",
@@ -75,7 +75,7 @@ HOOKS = (
 FENCES = (
     Mutant(
         "the fence command is skipped",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    return None if over or is_back(rules, state.peer(silent.leader), state) else silent\n",
         "    return None\n",
         "mode none takes over from a leader that only its link has lost",
@@ -83,7 +83,7 @@ FENCES = (
     ),
     Mutant(
         "a fence that failed is good enough",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    if ran.outcome is Outcome.DONE:\n        state.fenced =",
         "    if ran.outcome is not None:\n        state.fenced =",
         "the machine that could not be switched off goes on running its scheduler",
@@ -102,7 +102,7 @@ RELOADS = (
     ),
     Mutant(
         "votes although it is deactivated",
-        "core/lease.py",
+        "core/election/lease.py",
         "    if state.fitness.is_deactivated:\n",
         "    if False:\n",
         "a member that has missed `deactivate` starts a second scheduler",
@@ -118,7 +118,7 @@ RELOADS = (
     ),
     Mutant(
         "a restart by an operator counts as a failure",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    elif planned:\n",
         "    elif not planned and leading.restarting:\n",
         "whoever restarts the scheduler three times moves it",
@@ -126,7 +126,7 @@ RELOADS = (
     ),
     Mutant(
         "a restart waits for no HAD_PRE_STOP",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    if CommandKind.PRE_STOP in rules.errands:\n",
         "    if CommandKind.PRE_STOP not in rules.errands:\n",
         "what it was to save before the stop is lost",
@@ -161,7 +161,7 @@ RELOADS = (
 MISFITS = (
     Mutant(
         "a promise is to a name",
-        "core/lease.py",
+        "core/election/lease.py",
         " and promise.life in {",
         " or promise.life in {",
         "a second daemon under the leader's name is elected while the leader counts on the promise",
@@ -193,7 +193,7 @@ MISFITS = (
     ),
     Mutant(
         "a higher term takes a promise away",
-        "core/voter.py",
+        "core/election/voter.py",
         "    if bound and (rules.counts_votes or state.leader is None):\n",
         "    if bound and not rules.counts_votes and state.leader is None:\n",
         "a late heartbeat frees a voter on whom another leader counts",
@@ -217,7 +217,7 @@ MISFITS = (
     ),
     Mutant(
         "one voter's word ends the silence of who lost its disk",
-        "core/lease.py",
+        "core/election/lease.py",
         " and None not in standings:\n",
         " and any(standings):\n",
         "the one that is missing may be the leader with the longest lease",
@@ -233,7 +233,7 @@ MISFITS = (
     ),
     Mutant(
         "a longer lease loses its margin by a reload",
-        "core/lease.py",
+        "core/election/lease.py",
         "lease_ms // 6 if lease_ms > rules.lease_ms else 0",
         "0",
         "clocks that are being corrected use up what is left of it",
@@ -241,7 +241,7 @@ MISFITS = (
     ),
     Mutant(
         "an Alive that was overtaken lowers a promise",
-        "core/voter.py",
+        "core/election/voter.py",
         "max(state.term, promise.term if promise else state.term)",
         "state.term",
         "the end of the older leadership frees the voter of the newer one",
@@ -251,7 +251,7 @@ MISFITS = (
     ),
     Mutant(
         "hearsay does not grow old",
-        "core/voter.py",
+        "core/election/voter.py",
         "    state.told_at = Millis(heard_at - rules.stall_ms)",
         "    state.told_at = state.now",
         "survivors tell each other for ever that the dead leader lives",
@@ -275,7 +275,7 @@ MISFITS = (
     ),
     Mutant(
         "two leaders that refuse each other go on",
-        "core/leader.py",
+        "core/election/leader.py",
         "    if is_rival and yields_to(",
         "    if not is_rival and yields_to(",
         "after a partition two schedulers run for ever",

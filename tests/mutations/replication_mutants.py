@@ -7,7 +7,7 @@ POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_
 REPLICATION = (
     Mutant(
         "the scheduler starts before the voters have its mark",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         " and marks.is_stored(rules, state):",
         ":",
         "the next winner does not know of that start, and loses its writes without a word",
@@ -17,7 +17,7 @@ REPLICATION = (
     ),
     Mutant(
         "a mark counts before it is on the voter's disk",
-        "core/marks.py",
+        "core/scheduler/marks.py",
         " and standing.mark_is_stored",
         "",
         "a power cut of that voter makes the pool forget a start",
@@ -27,7 +27,7 @@ REPLICATION = (
     ),
     Mutant(
         "marks are trusted beside a voter that stores none",
-        "core/marks.py",
+        "core/scheduler/marks.py",
         "peer.standing is None or peer.standing.mark is not None",
         "True",
         "a start of a mixed pool is taken for an election without a start",
@@ -47,7 +47,7 @@ REPLICATION = (
     ),
     Mutant(
         "a copy of another state passes for the pool's",
-        "core/versions.py",
+        "core/replication/versions.py",
         "origin.state_id == mark.state_id or origin.replaces >= mark.term",
         "True",
         "the scheduler starts on a state that has nothing of the queue",
@@ -103,7 +103,7 @@ REPLICATION = (
     ),
     Mutant(
         "a planned move goes to who cannot have the last changes",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         "    if because := no_link(rules, state, to):\n",
         '    if because := "":\n',
         "the last changes are lost, and the handover reports success",
@@ -164,7 +164,7 @@ REPLICATION = (
     ),
     Mutant(
         "a report on the copy counts, whenever it was made",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         "leading.permit is Permit.GIVEN and mine.ready",
         "mine.ready",
         "who takes over from a leader of milliseconds starts without what that one wrote",
@@ -201,7 +201,7 @@ REPLICATION = (
     ),
     Mutant(
         "a place is given twice",
-        "core/versions.py",
+        "core/replication/versions.py",
         "line.version.sequence + 1 if",
         "line.version.sequence if",
         "two contents have one name: who has the older one believes that it has the newer",
@@ -209,7 +209,7 @@ REPLICATION = (
     ),
     Mutant(
         "nobody asks which store took a version",
-        "core/versions.py",
+        "core/replication/versions.py",
         "    alike = one.store == end.store or 0 in {one.store, end.store}\n",
         "    alike = True\n",
         "in mode none a term that led twice, as a store was lost, overwrites what it wrote first",
@@ -326,7 +326,7 @@ REPLICATION = (
     ),
     Mutant(
         "a start that finds no state is a crash of the scheduler",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "    elif event.lacks_state and not leading.lacked:\n",
         "    elif False:\n",
         "its member stays away for six minutes though its state is whole beside it",
@@ -334,7 +334,7 @@ REPLICATION = (
     ),
     Mutant(
         "the start after a pause asks nobody",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "permit=Permit.NONE, stays_stopped=False",
         "stays_stopped=False",
         "a backup that was copied in passes for the scheduler's writes, and nothing is saved",
@@ -342,7 +342,7 @@ REPLICATION = (
     ),
     Mutant(
         "the start after a backoff asks nobody",
-        "core/commands.py",
+        "core/scheduler/actions.py",
         "    if wait_ms and leading.permit is Permit.GIVEN:\n",
         "    if False:\n",
         "a backup that was copied in between two crashes passes for the scheduler's writes",
@@ -350,7 +350,7 @@ REPLICATION = (
     ),
     Mutant(
         "a leader that never ran hands over its last state",
-        "core/controllee.py",
+        "core/scheduler/lifecycle.py",
         "replace(leading, started=False)",
         "leading",
         "files on which no scheduler ran replace what another leader wrote",
@@ -358,7 +358,7 @@ REPLICATION = (
     ),
     Mutant(
         "an answer about less counts for all that HAD has heard",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         "considered = newest([leading.considered, mine.known])",
         "considered = newest([newest_heard(state), mine.known])",
         "a member without a copy starts on nothing, beside one that has the state",
@@ -369,7 +369,7 @@ REPLICATION = (
     ),
     Mutant(
         "only a ready member is an heir",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         "(copy.ready or (mine.problem and copy.version is not None))",
         "copy.ready",
         "a winner that cannot start leads for ever, beside members with whole copies",
@@ -377,7 +377,7 @@ REPLICATION = (
     ),
     Mutant(
         "a start is not checked again after its hook",
-        "core/replica_gate.py",
+        "core/scheduler/start_gate.py",
         " and heard_of_newer(state):",
         " and False:",
         "the scheduler starts without a state that has come within reach",

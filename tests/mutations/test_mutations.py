@@ -86,6 +86,6 @@ def test_the_list_is_long_enough() -> None:
 
 def test_a_list_that_does_not_follow_the_code_is_no_list() -> None:
     """A text that is not there exactly once is an error, with the place to mend."""
-    stale = Mutant("stale", "core/lease.py", "no such text", "", "", Catcher("test", ()))
-    with pytest.raises(StaleMutantError, match="stands 0 times in hadelect/core/lease.py"):
+    stale = Mutant("stale", "core/election/lease.py", "no such text", "", "", Catcher("test", ()))
+    with pytest.raises(StaleMutantError, match="stands 0 times in hadelect/core/election/lease.py"):
         mutated(stale)

@@ -19,7 +19,7 @@ from hadelect.config.model import (
     TlsSpec,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
 from hadelect.replication.daemon.driver import Core

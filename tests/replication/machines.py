@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from hadelect.core.replication.effects import Concern, Save
-from hadelect.core.versions import Lineage, continued
+from hadelect.core.replication.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store

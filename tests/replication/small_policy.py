@@ -7,7 +7,7 @@ from hadelect.core.replication import effects as do
 from hadelect.core.replication import events as ev
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Lineage, Replica, newer
+from hadelect.core.replication.versions import Lineage, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.effects import CompareInBackground
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import file_tree
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.events import Changed
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.file_tree import EntryPath

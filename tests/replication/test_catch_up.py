@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
 from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from hadelect.core.replication.events import Failure, LeaderUpdate
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS

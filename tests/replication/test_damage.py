@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.core.replication import accidents, room
 from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import BreakCause, Lineage
+from hadelect.core.replication.versions import BreakCause, Lineage
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
 
 HOUR = 3600

@@ -11,7 +11,7 @@ import grpc.aio
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import continued
+from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub

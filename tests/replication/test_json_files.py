@@ -9,7 +9,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match
-from hadelect.core.versions import BreakCause, Lineage, TermEnd, Version, as_break
+from hadelect.core.replication.versions import BreakCause, Lineage, TermEnd, Version, as_break
 from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import wire

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files import blocks, disk
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store import shadow, snapshot

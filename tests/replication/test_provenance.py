@@ -12,7 +12,7 @@ import pytest
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Found
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import Break, BreakCause
+from hadelect.core.replication.versions import Break, BreakCause
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.daemon.daemon import found_on_disk
 from hadelect.replication.files.disk import NewerError

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.room import MIB, RESERVE_SHARE
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
 from tests.replication.machines import (
     ALARM,

@@ -9,7 +9,7 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.room import NEWEST_KEPT
-from hadelect.core.versions import BreakCause, Version
+from hadelect.core.replication.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
 from hadelect.replication.store import store_parts

@@ -9,7 +9,7 @@ import pytest
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import PeerUp, SharesFiles
-from hadelect.core.versions import continued
+from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Name, Term
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.network.shared_files import SHARED_FILE

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.provenance_file import MARK_FILE

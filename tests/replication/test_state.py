@@ -17,7 +17,7 @@ from hadelect.cli.replication import size
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.core.versions import continued
+from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.daemon.daemon import options_of
 from hadelect.replication.store.version_store import Store

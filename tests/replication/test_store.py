@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Lineage, TermEnd, Version, contains
+from hadelect.core.replication.versions import Lineage, TermEnd, Version, contains
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import blocks, disk
 from hadelect.replication.files.disk import (

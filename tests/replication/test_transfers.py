@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Advert, Failure
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name, Term
 from hadelect.replication.daemon.driver import SnapshotCommand
 from hadelect.replication.files.manifest import BlockRef

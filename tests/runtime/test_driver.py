@@ -12,9 +12,9 @@ from hadelect.core import effects
 from hadelect.core.effects import Record
 from hadelect.core.events import Event, Handover, Persisted, PersistFailed, Received, Tick
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Probe, Withdraw
 from hadelect.core.state import Decision, State
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Driver, Observer, World

@@ -14,8 +14,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.config.model import LogSpec
 from hadelect.core.effects import Emit
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.member import boot
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     Arbitration,
     Cause,

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
+from hadelect.core.election.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
 from hadelect.core.events import Event, PeerRefused, Received
 from hadelect.core.frozen import replace
-from hadelect.core.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
-from hadelect.core.versions import StateMark
+from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import LOCK, Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.runtime.lock_file import LockDirectory, LockError, LockFiles, LockPort, id_in
 

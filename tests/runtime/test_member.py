@@ -16,7 +16,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from hadelect.config.model import Config, LogSpec
 from hadelect.core.events import ReplicaChanged
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import MAX_TERM, Name, Role
 from hadelect.pb.control_pb2 import (
     DrainRequest,

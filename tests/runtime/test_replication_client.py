@@ -15,9 +15,9 @@ from hadelect.core.events import CommandFinished, Event, Received, ReplicaChange
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Hello
-from hadelect.core.replica_gate import leader_update
+from hadelect.core.replication.versions import UNREPLICATED, Replica, Version
+from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.state import State
-from hadelect.core.versions import UNREPLICATED, Replica, Version
 from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Outcome, Role, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client

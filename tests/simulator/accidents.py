@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from tests.simulator.contents import NOTHING
 from tests.simulator.history import UNSEEN_MS
 

@@ -9,7 +9,6 @@
 
 from typing import TYPE_CHECKING
 
-from hadelect.core import text, twins
 from hadelect.core.effects import (
     Answer,
     Cancel,
@@ -39,10 +38,12 @@ from hadelect.core.events import (
     SupervisorReady,
     Tick,
 )
+from hadelect.core.membership import twins
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Hello, PreVoteReply, Refused, Resign
-from hadelect.core.pool_config import rules_in_force
 from hadelect.core.queries import role_to_tell
 from hadelect.core.state import State
+from hadelect.core.texts import sentences
 from hadelect.core.vocabulary import (
     LOCK,
     OF_STATE,
@@ -200,11 +201,11 @@ class Daemon(Sleeper):
 
     def objection(self, name: Name, hello: Hello) -> str:
         """Why that one must not take part; empty = it may."""
-        if because := text.misfit(self.hello(), hello):
+        if because := sentences.misfit(self.hello(), hello):
             return because
         rules = self.rules
         if name not in rules.peers:
-            return text.stranger(name)
+            return sentences.stranger(name)
         return twins.objection(rules, name, hello) or twins.objection(
             rules, self.name, self.hello()
         )
@@ -306,7 +307,7 @@ class Daemon(Sleeper):
 
     def send(self, effect: Send) -> None:
         if self.world.verbose:
-            self.world.whisper(self.name, text.line(effect))
+            self.world.whisper(self.name, sentences.line(effect))
         message = effect.message
         if type(message) is Resign:
             self.world.referees.secret_revealed(message.proof)
@@ -378,7 +379,7 @@ class Daemon(Sleeper):
             count_change(self.world.counters, effect, effect.cause)
             if effect.was is Role.LEADER and effect.cause in PLANNED:
                 self.machine.replication.left_as_planned(effect.term)
-        self.world.say(self.name, text.change(effect))
+        self.world.say(self.name, sentences.change(effect))
 
     def answer(self, effect: Answer) -> None:
         self.world.answers[effect.id] = effect

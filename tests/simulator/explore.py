@@ -27,8 +27,8 @@ from concurrent.futures import ProcessPoolExecutor
 
 from hadelect.core.events import ChangePool, HoldPool
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import OffersConfig, PreVote
-from hadelect.core.pool_config import rules_in_force
 from hadelect.core.state import Phase, State
 from hadelect.core.vocabulary import Arbitration, Hold, Role, Rules
 from tests.core.invariants import broken

@@ -9,8 +9,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from hadelect.core.events import PeerRefused, Received
-from hadelect.core.lock import (
+from hadelect.core.election.lock import (
     MARKS,
     Answers,
     Claim,
@@ -24,6 +23,7 @@ from hadelect.core.lock import (
     Write,
     queued,
 )
+from hadelect.core.events import PeerRefused, Received
 from hadelect.core.messages import Message
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig
 

@@ -7,8 +7,8 @@ D outlives its supervisor, never the power.
 from typing import TYPE_CHECKING
 
 from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdown
-from hadelect.core.replica_gate import last_led
-from hadelect.core.text import asked
+from hadelect.core.scheduler.start_gate import last_led
+from hadelect.core.texts.sentences import asked
 from hadelect.core.vocabulary import CommandKind, Role, Rules
 from tests.simulator.beside import Replication
 from tests.simulator.clock import BootClock

@@ -10,7 +10,7 @@
 from random import Random
 
 from hadelect.core.frozen import replace
-from hadelect.core.pool_config import id_of
+from hadelect.core.membership.pool_config import id_of
 from hadelect.core.vocabulary import Name
 from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos

@@ -12,7 +12,7 @@
 from typing import TYPE_CHECKING
 
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
 from tests.simulator.contents import NOTHING, Content, Contents
 from tests.simulator.exemptions import Exemption, excuse

@@ -10,7 +10,7 @@
 
 from typing import TYPE_CHECKING
 
-from hadelect.core.versions import Replica, newer
+from hadelect.core.replication.versions import Replica, newer
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.contents import NOTHING, Content, Contents
 from tests.simulator.evidence import NO_RECORD, Evidence

@@ -23,9 +23,9 @@ from itertools import combinations
 from typing import TYPE_CHECKING, NoReturn
 
 from hadelect.core.effects import Record
-from hadelect.core.lock import Claim
+from hadelect.core.election.lock import Claim
+from hadelect.core.membership.pool_config import id_of, in_words, with_config
 from hadelect.core.messages import DeathProof
-from hadelect.core.pool_config import id_of, in_words, with_config
 from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, TERM_STRIDE, Name, PoolConfig, Role, Rules, Term
 from tests.simulator.bounds import bound_ms, resolve_ms

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.events import HoldPool, Restart, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Accept, AskRestore
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Hold
 from tests.simulator import accidents
 from tests.simulator.replica_faults import REPLICA_EVENTS

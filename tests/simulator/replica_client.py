@@ -12,15 +12,15 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from hadelect.core import planned_stop
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replica_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.replication.effects import ErrandDone
 from hadelect.core.replication.events import Event as ReplicationEvent
 from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Unwanted
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler import planned_stop
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.vocabulary import CommandKind, Name, Outcome
 from tests.simulator.process import Pipe
 from tests.simulator.replica_faults import ReplicaFaults

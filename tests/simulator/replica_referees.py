@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
 from hadelect.core.replication.effects import Emit, ErrandDone, Fetch, Install, Matter, Restore
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import PLANNED, CommandKind, Name, Term
 from tests.simulator.contents import Content, Contents
 from tests.simulator.evidence import Evidence

@@ -17,7 +17,7 @@ from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
 from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import before_break
-from hadelect.core.versions import BreakCause, Lineage, Version, continues, newer
+from hadelect.core.replication.versions import BreakCause, Lineage, Version, continues, newer
 from tests.simulator.contents import NOTHING, Content, digest_of
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.replication import effects, events
 from hadelect.core.replication.events import Failure
-from hadelect.core.versions import as_break, continued
+from hadelect.core.replication.versions import as_break, continued
 from hadelect.core.vocabulary import Millis
 from tests.simulator.faults import Range
 from tests.simulator.replica_store import Kept, LineOf, Trouble

@@ -21,7 +21,7 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import CommandKind, Millis, Name, Term
 from tests.simulator.accidents import Damage
 from tests.simulator.beside import Replication

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.effects import Run
 from hadelect.core.events import CommandFinished, ReplicaChanged
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Replica, Version, newer, newest
+from hadelect.core.replication.versions import Replica, Version, newer, newest
 from hadelect.core.vocabulary import MAX_TERM, CommandKind, Millis, Name, Outcome, Term
 from tests.simulator.beside import Replication
 

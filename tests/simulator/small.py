@@ -7,7 +7,6 @@ An answer of disk or supervisor comes within the step that asked for it; message
 import hashlib
 from functools import cache
 
-from hadelect.core import text
 from hadelect.core.effects import (
     Answer,
     Cancel,
@@ -48,6 +47,7 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.state import State
+from hadelect.core.texts import sentences
 from hadelect.core.vocabulary import NO_TERM, ControlleeState, Millis, Name, Rules, Term
 from tests.simulator.world import Core
 
@@ -65,7 +65,7 @@ class Parcel:
     message: Message
 
     def __str__(self) -> str:
-        return f"{self.source} to {self.to}: {text.words(self.message)}"
+        return f"{self.source} to {self.to}: {sentences.words(self.message)}"
 
 
 @frozen_struct

@@ -22,7 +22,7 @@ from hadelect.core.events import (
     Retry,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.pool_config import id_of, settings_of
+from hadelect.core.membership.pool_config import id_of, settings_of
 from hadelect.core.queries import reached
 from hadelect.core.vocabulary import Hold, Name, Role
 from hadelect.runtime.admin.health import judge_pool

@@ -15,7 +15,7 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.events import Shutdown
 from hadelect.core.replication.effects import Concern, Fetch
-from hadelect.core.versions import Lineage, Replica, Version
+from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import Arbitration, Cause, CommandKind, Millis, Name, Term
 from tests.simulator import accidents, coverage
 from tests.simulator.contents import NOTHING, Content, digest_of

@@ -8,7 +8,7 @@ from hadelect.core.replication import policy
 from hadelect.core.replication.effects import Concern, ErrandDone, Install, Save, Snapshot
 from hadelect.core.replication.events import Event, Heard, LeaderUpdate
 from hadelect.core.replication.state import Decision, ReplicationRules, State
-from hadelect.core.versions import BreakCause, Lineage, Version
+from hadelect.core.replication.versions import BreakCause, Lineage, Version
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,

@@ -12,7 +12,7 @@ state is saved whatever they say. They only choose between two kinds of saved co
 from collections.abc import Iterable
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 
 MOST_GONE = 3 / 4  # A mass deletion removes at least this share of the entries.
 FEW = 20  # A mass deletion also removes at least so many entries.

@@ -12,7 +12,14 @@ from typing import Any, Protocol, assert_never
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import BreakCause, Lineage, Origin, Replica, TermEnd, Version
+from hadelect.core.replication.versions import (
+    BreakCause,
+    Lineage,
+    Origin,
+    Replica,
+    TermEnd,
+    Version,
+)
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---

@@ -8,7 +8,7 @@ from enum import Enum
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.versions import Lineage, StateMark, TermEnd, Version
+from hadelect.core.replication.versions import Lineage, StateMark, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
@@ -126,7 +126,8 @@ class Flush:
     id: int
     term: Term
     successor: Name | None = None  # If `successor` is None, any reachable member will do.
-    # `patience_ms` says how long to wait for a daemon that is away (core/planned_stop.py). It is
+    # `patience_ms` says how long to wait for a daemon that is away
+    # (core/scheduler/planned_stop.py). It is
     # None if HAD does not say.
     patience_ms: Millis | None = None
 

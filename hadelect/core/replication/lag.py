@@ -34,7 +34,14 @@ from hadelect.core.replication.records import (
     with_match,
 )
 from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, Source, State
-from hadelect.core.versions import Lineage, TermEnd, continues, is_marked_state, newer, within
+from hadelect.core.replication.versions import (
+    Lineage,
+    TermEnd,
+    continues,
+    is_marked_state,
+    newer,
+    within,
+)
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 CLAIMS_KEPT = 32

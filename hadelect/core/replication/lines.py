@@ -8,7 +8,14 @@ from collections.abc import Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
-from hadelect.core.versions import ENDS_KEPT, Lineage, Origin, Version, conflicting, newer
+from hadelect.core.replication.versions import (
+    ENDS_KEPT,
+    Lineage,
+    Origin,
+    Version,
+    conflicting,
+    newer,
+)
 from hadelect.core.vocabulary import Name, Term
 
 

@@ -1,12 +1,12 @@
 """Operators give consent to a loss, or make other content the newest version."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, verdict
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import NO_TERM
 
 STOP = (

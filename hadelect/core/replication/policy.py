@@ -75,7 +75,7 @@ from hadelect.core.replication.state import (
     State,
     Terms,
 )
-from hadelect.core.versions import conflicting, newer, newest
+from hadelect.core.replication.versions import conflicting, newer, newest
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # --- One step ---

@@ -12,7 +12,6 @@ If our copy is ready and nothing newer is known, the permit is given at once. Ot
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, lines, provenance, terms, work
 from hadelect.core.replication.effects import ErrandDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
@@ -30,7 +29,8 @@ from hadelect.core.replication.verdict import (
     must_repair,
     verdict,
 )
-from hadelect.core.versions import BreakCause, newer, newest
+from hadelect.core.replication.versions import BreakCause, newer, newest
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis
 
 

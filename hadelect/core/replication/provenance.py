@@ -16,7 +16,7 @@ from hadelect.core.replication import lines
 from hadelect.core.replication.events import UNKNOWN_MS, Found, Scanned
 from hadelect.core.replication.records import LagRecord, Phase, Provenance
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import BreakCause, Lineage, newer
+from hadelect.core.replication.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # After a power cut, a version wins over the files if they were written at most so much later. The

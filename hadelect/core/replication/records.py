@@ -7,7 +7,7 @@ is written in the background, because an older one only makes the lag longer.
 from enum import Enum
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.versions import BreakCause, TermEnd
+from hadelect.core.replication.versions import BreakCause, TermEnd
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 LONG_AGO = Millis(-(10**12))

@@ -13,7 +13,7 @@ from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, ReplicationRules, State
 from hadelect.core.replication.verdict import is_written_by_stranger, verdict
-from hadelect.core.versions import Replica, newer
+from hadelect.core.replication.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 LATE_CHECK_MS = 100  # A leader's advert follows each Checked. Without one, it waits so much longer.

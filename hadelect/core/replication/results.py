@@ -3,7 +3,6 @@
 from typing import assert_never
 
 from hadelect.core.frozen import replace
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, lines, orders, provenance, reports, terms
 from hadelect.core.replication.effects import (
     Fetch,
@@ -28,8 +27,9 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
+from hadelect.core.replication.versions import BreakCause, Lineage, continues, newer
 from hadelect.core.replication.work import MOST_SAVES, backoff
-from hadelect.core.versions import BreakCause, Lineage, continues, newer
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis
 
 Result = Scanned | TermOpened | Snapped | Fetched | Installed | Restored | Failed

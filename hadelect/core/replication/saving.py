@@ -9,7 +9,7 @@ from hadelect.core.replication import lag, provenance
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import ReplicationRules, State
-from hadelect.core.versions import BreakCause, Lineage, break_after, contains
+from hadelect.core.replication.versions import BreakCause, Lineage, break_after, contains
 
 CAUSES = {
     BreakCause.RESTORED: "an operator restored another state",

@@ -11,7 +11,7 @@ from hadelect.core.frozen import Frozen, astuple, frozen_struct
 from hadelect.core.replication.effects import Effect, Emit, Matter, Work
 from hadelect.core.replication.events import Advert, AskRestore, LeaderUpdate, Warned
 from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
-from hadelect.core.versions import Lineage, Replica, Version
+from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
 # --- Rules: the members, and the times ---

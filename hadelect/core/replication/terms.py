@@ -1,6 +1,7 @@
 """These functions track in which terms a scheduler was started, and whether one may write now.
 
-Our own HAD knows the starts from the voters' state mark (core/marks.py). Adverts and versions are
+Our own HAD knows the starts from the voters' state mark (core/scheduler/marks.py). Adverts and
+versions are
 evidence, too: they matter where the members have lost their records.
 """
 
@@ -9,7 +10,7 @@ from hadelect.core.replication import lines
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, LeaderUpdate
 from hadelect.core.replication.records import FORMER_MEMBER, with_match
 from hadelect.core.replication.state import Draft, ReplicationRules, State, Terms
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # --- In which terms a scheduler was started ---

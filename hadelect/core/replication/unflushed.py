@@ -5,12 +5,12 @@ The old leader saves those writes with an alarm when its replication daemon meet
 warns until it is back with its disk, or until an operator gives the writes up (orders.py).
 """
 
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lines
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.state import Draft, ReplicationRules, State
-from hadelect.core.versions import contains
+from hadelect.core.replication.versions import contains
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import NO_TERM, Name
 
 

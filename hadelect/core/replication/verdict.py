@@ -4,10 +4,10 @@ HAD hears the verdict in every report. A problem makes its member unfit to stand
 that is ready gets the permit to start without any further work (prepare.py).
 """
 
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
 from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
-from hadelect.core.versions import UNREPLICATED, StateMark, newer
+from hadelect.core.replication.versions import UNREPLICATED, StateMark, newer
+from hadelect.core.texts.pool_name import HADELECT
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:

@@ -30,7 +30,7 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
-from hadelect.core.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
+from hadelect.core.replication.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 Make = Callable[[int], Work]
@@ -304,7 +304,7 @@ def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
     """Return a term of ours that is not below any known one, so that the new version is newest.
 
-    The next leader's versions carry a higher term still (core/replica_gate.py).
+    The next leader's versions carry a higher term still (core/scheduler/start_gate.py).
     """
     own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
     last = state.terms.last_start

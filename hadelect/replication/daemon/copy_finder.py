@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from hadelect.config.errors import printable
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import GoneError, StoreError

@@ -34,7 +34,7 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Lineage, Replica, Version, continued
+from hadelect.core.replication.versions import Lineage, Replica, Version, continued
 from hadelect.core.vocabulary import Millis, Term, public_name
 from hadelect.replication.daemon.comparison_task import ComparisonTask
 from hadelect.replication.daemon.local_had import LocalHad

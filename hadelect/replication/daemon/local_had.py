@@ -17,7 +17,7 @@ import grpc
 
 from hadelect.core.replication import effects
 from hadelect.core.replication.events import Event, Flush, HadGone, LeaderUpdate, Prepare, Unwanted
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network.wire import PROTOCOL, Members, parsed, take_daemons

@@ -11,9 +11,9 @@ import grpc
 
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.events import Accept, Advert, AskRestore
-from hadelect.core.versions import BreakCause, Replica, Version
+from hadelect.core.replication.versions import BreakCause, Replica, Version
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer

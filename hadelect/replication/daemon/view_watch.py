@@ -19,9 +19,9 @@ from pathlib import Path
 from hadelect.config.bind_mounts import bind_mounts, other_namespaces
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.events import Event, Warned
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import StoreError, Worker, printable, store_errors
 from hadelect.replication.store.detached_copy import as_written

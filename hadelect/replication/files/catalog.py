@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
-from hadelect.core.versions import Break, Lineage, Origin, TermEnd, Version, break_cause
+from hadelect.core.replication.versions import Break, Lineage, Origin, TermEnd, Version, break_cause
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, NewerError, StoreError

@@ -17,8 +17,8 @@ from tenacity import RetryCallState
 from hadelect import __version__
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
-from hadelect.core.text import stranger
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
+from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import wire

@@ -15,7 +15,7 @@ import grpc
 import grpc.aio
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import Lineage, Version
+from hadelect.core.replication.versions import Lineage, Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import GoneError, StoreError, Worker

@@ -16,7 +16,14 @@ from hadelect.config.errors import Refused as NoAddress
 from hadelect.config.model import Address
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
-from hadelect.core.versions import ENDS_KEPT, Break, Lineage, Origin, TermEnd, break_cause
+from hadelect.core.replication.versions import (
+    ENDS_KEPT,
+    Break,
+    Lineage,
+    Origin,
+    TermEnd,
+    break_cause,
+)
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused

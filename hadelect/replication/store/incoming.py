@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
 from hadelect.replication.files.disk import StoreError, store_error

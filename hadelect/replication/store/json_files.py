@@ -19,7 +19,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.records import LagRecord, shifted
-from hadelect.core.versions import TermEnd, Version
+from hadelect.core.replication.versions import TermEnd, Version
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.files.disk import NewerError, Worker, check_format
 from hadelect.runtime.clock import boottime_ms, wall_clock

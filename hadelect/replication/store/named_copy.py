@@ -17,7 +17,7 @@ from blake3 import blake3
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Concern, Save
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, store_errors
 from hadelect.replication.files.file_tree import Root, Tree

@@ -15,7 +15,7 @@ import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.versions import BreakCause, Lineage
+from hadelect.core.replication.versions import BreakCause, Lineage
 from hadelect.core.vocabulary import NO_TERM, Term
 from hadelect.replication.files import disk
 from hadelect.replication.files.file_tree import Root

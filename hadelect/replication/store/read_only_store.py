@@ -10,7 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from hadelect.core.frozen import replace
-from hadelect.core.versions import Lineage, Version
+from hadelect.core.replication.versions import Lineage, Version
 from hadelect.replication.files.blocks import Packs, Reader
 from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Rows, change_of, runs
 from hadelect.replication.files.disk import GoneError, store_errors

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import Series, count_kept
-from hadelect.core.versions import BreakCause, break_cause
+from hadelect.core.replication.versions import BreakCause, break_cause
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE, OpenFile, Reader
 from hadelect.replication.files.catalog import Row, Rows, VersionRow, change_of

@@ -9,7 +9,14 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import accidents, saving
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import Series
-from hadelect.core.versions import BreakCause, Lineage, Version, as_break, break_after, continues
+from hadelect.core.replication.versions import (
+    BreakCause,
+    Lineage,
+    Version,
+    as_break,
+    break_after,
+    continues,
+)
 from hadelect.replication.files.catalog import NOTHING, Draft, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.files.manifest import Kind

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import (
     NOTHING_KNOWN,

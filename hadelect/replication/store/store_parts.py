@@ -5,7 +5,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import pairwise
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.files.catalog import Catalog, Row, Rows, VersionRow
 from hadelect.replication.files.file_tree import Found, Root, Scan, View

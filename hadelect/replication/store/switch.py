@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hadelect.core.versions import Lineage
+from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import OpenFile
 from hadelect.replication.files.catalog import Draft, Row, Rows, VersionRow

@@ -24,7 +24,7 @@ from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
-from hadelect.core.versions import BreakCause, Lineage, Version, as_break, newer
+from hadelect.core.replication.versions import BreakCause, Lineage, Version, as_break, newer
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.files.catalog import NOTHING, Catalog, Draft, change_of

@@ -13,16 +13,17 @@ import grpc.aio
 from hadelect.config.errors import Refused, printable
 from hadelect.config.values import address
 from hadelect.core.effects import Answer
+from hadelect.core.election.resign import EVEN_IF_NOT_READY, cannot_take_over, handover_warning
 from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPool, Restart, Retry
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.membership.pool_config import force_refusal
 from hadelect.core.messages import Facts
-from hadelect.core.pool_config import force_refusal
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import reached, unfit_because
-from hadelect.core.replica_gate import lacks_daemon, successor
-from hadelect.core.resign import EVEN_IF_NOT_READY, cannot_take_over, handover_warning
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import lacks_daemon, successor
 from hadelect.core.state import PeerView, State
-from hadelect.core.text import (
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import (
     LONGEST_REASON,
     LONGEST_STORED_REASON,
     held,
@@ -30,7 +31,6 @@ from hadelect.core.text import (
     shortened,
     stranger,
 )
-from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import Hold, Millis, Name, Rules, Term
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,

@@ -17,7 +17,7 @@ from hadelect.core.events import ControlleeChanged, Event
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries import unfit_because
 from hadelect.core.state import Decision, State
-from hadelect.core.text import held
+from hadelect.core.texts.sentences import held
 from hadelect.core.vocabulary import Cause, CommandKind, ControlleeState
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.runtime.admin.drill_copy import save_copy

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
 
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
-from hadelect.core.text import force_without
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, TaggedWarning
 from hadelect.runtime.telemetry import old_sentences

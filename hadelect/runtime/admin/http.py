@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.runtime.net.ports import PortError
 from hadelect.supervisor.linux import SHORTAGE_ERRNOS
 

@@ -19,13 +19,13 @@ import grpc
 import grpc.aio
 
 from hadelect.config.model import Config
-from hadelect.core.commands import is_pending
-from hadelect.core.controllee import may_stop
 from hadelect.core.events import Restart
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.core.queries import is_idle, leader_lives, reached
+from hadelect.core.scheduler.actions import is_pending
+from hadelect.core.scheduler.lifecycle import may_stop
 from hadelect.core.state import State
+from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.core.vocabulary import CommandKind, ControlleeState, Name
 from hadelect.pb.control_pb2 import CommandReply, HoldRequest, RestoreStateRequest
 from hadelect.pb.replication_pb2 import FetchCopyReply, FetchCopyRequest, RestoreRequest

@@ -11,10 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.core import vocabulary
-from hadelect.core.explain import explain, explain_peer, misfits, recent_ends, two_leaders
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Controllee, PeerState
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     UNKNOWN_LAG_SECONDS,
     copy_now,
@@ -30,10 +28,13 @@ from hadelect.core.queries import (
     standing_of,
     unfit_because,
 )
-from hadelect.core.replica_gate import replicas
+from hadelect.core.replication.versions import Replica, Version, conflicting
+from hadelect.core.scheduler.start_gate import replicas
 from hadelect.core.state import Check, PeerView, State
-from hadelect.core.text import Fact as Value
-from hadelect.core.text import (
+from hadelect.core.texts.explain import explain, explain_peer, misfits, recent_ends, two_leaders
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import Fact as Value
+from hadelect.core.texts.sentences import (
     Reason,
     because,
     end_of,
@@ -42,7 +43,6 @@ from hadelect.core.text import (
     promise_in_words,
     refused,
 )
-from hadelect.core.versions import Replica, Version, conflicting
 from hadelect.core.vocabulary import (
     CommandKind,
     ControlleeState,

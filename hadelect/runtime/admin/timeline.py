@@ -16,9 +16,9 @@ from typing import Any
 import grpc.aio
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.log_events import Kind
 from hadelect.core.queries import reaches
-from hadelect.core.text import without_operator
+from hadelect.core.texts.log_events import Kind
+from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Name, Role
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub

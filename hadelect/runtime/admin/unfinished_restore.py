@@ -11,7 +11,7 @@ from pathlib import Path
 
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.supervisor.state_lock import restoring_path
 
 FORMAT = 1

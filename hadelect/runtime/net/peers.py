@@ -21,7 +21,7 @@ Hellos, serve the stream, notice silence, begin again. Each piece of state has o
    is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
 6. Two processes that use one name at the same time run on two machines. The one that is heard
    stays connected; the other one is refused, and is told so. Once the pool has agreed which of the
-   two machines counts, the other one is always refused (core/twins.py).
+   two machines counts, the other one is always refused (core/membership/twins.py).
 7. No peer can fill the log. A connection that soon ends is retried later and later, and log
    lines about peers are rate-limited.
 """

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from hadelect.core import twins
 from hadelect.core.events import Event, PeerRefused
 from hadelect.core.frozen import replace
+from hadelect.core.membership import twins
 from hadelect.core.messages import Alive, Hello, Message, Report
-from hadelect.core.text import misfit, stranger
+from hadelect.core.texts.sentences import misfit, stranger
 from hadelect.core.vocabulary import Name, Rules, public_name
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials

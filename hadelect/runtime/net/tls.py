@@ -21,7 +21,7 @@ import grpc.aio
 from hadelect.config.model import TlsSpec
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.supervisor.linux import memory_file
 
 # --- The files of the certificate, and warnings for operators ---

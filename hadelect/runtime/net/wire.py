@@ -22,7 +22,7 @@ from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.core import messages as core
 from hadelect.core.frozen import asdict, frozen_struct
-from hadelect.core.versions import Replica, StateMark, Version, is_state_id
+from hadelect.core.replication.versions import Replica, StateMark, Version, is_state_id
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_CONFIG,

@@ -18,8 +18,8 @@ from hadelect.config.errors import printable
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import CommandFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.log_events import Kind, logged
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause, CommandKind, Outcome
 from hadelect.runtime.driver import ErrandPort
 from hadelect.runtime.service.ledger import Ledger

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.messages import JobIds
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.runtime.clock import stamp_at
 from hadelect.runtime.lock_file import write_whole
 from hadelect.runtime.threads import in_a_daemon_thread

@@ -25,11 +25,11 @@ from hadelect.core.events import (
     ServiceLogged,
 )
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Facts, ServiceReport
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import best_successor, reaches
 from hadelect.core.state import State
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import CommandKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands, Supervisor, call

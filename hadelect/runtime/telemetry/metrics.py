@@ -22,7 +22,6 @@ from prometheus_client import (
 from hadelect import __version__
 from hadelect.core.effects import Emit
 from hadelect.core.messages import PeerState
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     copy_now,
     copy_of,
@@ -33,9 +32,10 @@ from hadelect.core.queries import (
     leads,
     reaches,
 )
-from hadelect.core.replica_gate import no_link
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import State
-from hadelect.core.versions import Replica
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause, ControlleeState, Millis, Name, Role, Rules
 from hadelect.pb.replication_pb2 import Counts
 from hadelect.runtime.net.tls import NEVER

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.log_events import Kind
+from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.runtime.clock import seconds_of
 from hadelect.runtime.telemetry import old_sentences

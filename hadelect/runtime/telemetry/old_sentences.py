@@ -5,7 +5,7 @@ The patterns describe those releases, so they never change.
 
 import re
 
-from hadelect.core.log_events import Kind
+from hadelect.core.texts.log_events import Kind
 
 NOBODY_FIT = "no leader: no member that is reachable is fit"  # A warning in their status.
 

@@ -22,7 +22,6 @@ from typing import BinaryIO
 
 from hadelect import __version__
 from hadelect.config.model import Config
-from hadelect.core import pool_name
 from hadelect.core.effects import Effect, Record
 from hadelect.core.events import Event
 from hadelect.core.record import (
@@ -40,6 +39,7 @@ from hadelect.core.record import (
     stepped,
 )
 from hadelect.core.state import Decision, State
+from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import Millis, Role, Rules
 from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.runtime.driver import Observer

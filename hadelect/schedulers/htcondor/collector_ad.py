@@ -16,7 +16,7 @@ from hadelect import __version__
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import SUFFIX
+from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 

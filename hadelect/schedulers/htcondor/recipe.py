@@ -5,8 +5,8 @@ from pathlib import Path
 
 from hadelect.config import parser, values
 from hadelect.config.model import ControlleeSpec
-from hadelect.core import pool_name
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in

@@ -14,7 +14,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
-from hadelect.core.pool_name import SUFFIX
+from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan

@@ -10,7 +10,7 @@ from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import (
     LONGEST_COMPLAINT,

@@ -15,7 +15,7 @@ from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.policy import boot, step, wake_at
 from hadelect.core.replication.records import Provenance, shifted
 from hadelect.core.replication.state import ReplicationRules, State
-from hadelect.core.versions import (
+from hadelect.core.replication.versions import (
     BreakCause,
     Lineage,
     Replica,

@@ -3,13 +3,13 @@
 import pytest
 
 from hadelect.core.events import ReplicaChanged
-from hadelect.core.replica_gate import leader_update
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, OpenTerm, Snapshot
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
-from hadelect.core.versions import BreakCause, Replica, Version
+from hadelect.core.replication.versions import BreakCause, Replica, Version
+from hadelect.core.scheduler.start_gate import leader_update
 from tests.core.replication.policies import A, B, C, Content, Disk, Pool, said, term, warned
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
 from tests.core.replication.test_preparing import answered, bereft

@@ -8,7 +8,7 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.effects import carry_out
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Provenance
-from hadelect.core.versions import Lineage, Replica, Version
+from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import Millis, Name, Term
 
 LINE = Lineage(Version(Term(1), 1, "aa"))

@@ -9,7 +9,7 @@ from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.replication.lag import FRESH_MS, age_ms, lag_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
-from hadelect.core.versions import Replica, TermEnd, Version
+from hadelect.core.replication.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading

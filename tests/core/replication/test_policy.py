@@ -13,7 +13,7 @@ from hadelect.core.replication.effects import (
 )
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.results import same_words
-from hadelect.core.versions import Lineage, TermEnd, Version
+from hadelect.core.replication.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policies import A, B, C, Disk, Pool, said, term, warned
 

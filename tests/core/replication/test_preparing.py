@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Restore, Scan, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, said, term, warned
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, THIRD, crashed, leading

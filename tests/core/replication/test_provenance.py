@@ -15,7 +15,7 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Role
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import EMPTY, A, B, C, Pool, said, term
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, crashed, leading

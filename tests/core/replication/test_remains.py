@@ -1,9 +1,9 @@
 """What a scheduler writes at its end into a deleted state does not become the state."""
 
 from hadelect.core.events import Restart
-from hadelect.core.replica_gate import leader_update
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import LeaderUpdate
+from hadelect.core.scheduler.start_gate import leader_update
 from tests.core.replication.policies import A, B, Pool
 from tests.core.replication.test_policy import FIRST, SECOND, leading
 from tests.core.test_replica_gate import RULES, copy_of, running

@@ -7,7 +7,7 @@ from hadelect.core.replication import accidents, room, saving
 from hadelect.core.replication.accidents import Losses, Shrunk
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import MIB, Disk, Series
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Millis
 
 VANISHED, ROLLED_BACK = BreakCause.VANISHED, BreakCause.ROLLED_BACK

@@ -1,7 +1,7 @@
 """What a replication daemon knows of its pool."""
 
 from hadelect.core.replication.state import ReplicationRules
-from hadelect.core.versions import Version
+from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name, Term, next_term
 
 POOL = tuple(Name(f"cm{number}") for number in range(1, 10))

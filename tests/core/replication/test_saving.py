@@ -5,7 +5,7 @@ import pytest
 from hadelect.core.replication import events, saving
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure
-from hadelect.core.versions import BreakCause
+from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
 from tests.core.replication.policies import A, B, C, Pool, said, term, warned
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, leading

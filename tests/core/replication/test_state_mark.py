@@ -6,8 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern, Fetch, Save
 from hadelect.core.replication.events import UNKNOWN_MS
-from hadelect.core.replication.work import after_planned_end
-from hadelect.core.versions import (
+from hadelect.core.replication.versions import (
     NO_MARK,
     UNREPLICATED,
     Lineage,
@@ -16,6 +15,7 @@ from hadelect.core.versions import (
     Version,
     is_state_id,
 )
+from hadelect.core.replication.work import after_planned_end
 from hadelect.core.vocabulary import NO_TERM
 from tests.core.replication.policies import A, B, C, Disk, Pool, term
 from tests.core.replication.test_lag import lag

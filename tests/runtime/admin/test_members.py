@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.config.errors import PublicLine
 from hadelect.core.frozen import replace
-from hadelect.core.text import stranger
+from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime.admin import control

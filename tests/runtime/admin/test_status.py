@@ -4,11 +4,11 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
+from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.messages import Controllee, PeerState
-from hadelect.core.pool_config import settings_of
 from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
-from hadelect.core.versions import Replica, Version
 from hadelect.core.vocabulary import (
     Arbitration,
     CommandKind,

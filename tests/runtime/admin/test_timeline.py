@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Role
 from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub

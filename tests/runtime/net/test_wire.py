@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from hadelect.core import messages as core
 from hadelect.core.frozen import names_of, replace
-from hadelect.core.versions import Replica, Version
+from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,

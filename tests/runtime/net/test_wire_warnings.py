@@ -4,7 +4,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.net.wire import MAX_BYTES, MAX_WARNINGS, put_replica, take_replica
 

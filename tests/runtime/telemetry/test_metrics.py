@@ -9,10 +9,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from hadelect.core.effects import Effect, Emit
 from hadelect.core.events import ControlleeChanged, Drain, Event, Persisted
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Controllee, Report
-from hadelect.core.replica_gate import UNKNOWN_YET
-from hadelect.core.versions import Replica
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
 from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import Member, leader_of, rules_of, standing, with_peer

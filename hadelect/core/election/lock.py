@@ -49,7 +49,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.versions import NO_MARK, StateMark
+from hadelect.core.replication.versions import NO_MARK, StateMark
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,

@@ -23,8 +23,8 @@ from hadelect.core.queries import (
     reaches,
     standing_of,
 )
+from hadelect.core.replication.versions import NO_MARK, StateMark
 from hadelect.core.state import Draft, State
-from hadelect.core.versions import NO_MARK, StateMark
 from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
 
 # --- Which start was the last one ---

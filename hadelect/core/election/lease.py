@@ -7,7 +7,6 @@ and the init of the scheduler enforces the deadline.
 
 import hashlib
 
-from hadelect.core import marks
 from hadelect.core.effects import Extend, Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
@@ -19,6 +18,7 @@ from hadelect.core.queries import (
     is_vote_embargoed,
     leader_lives,
 )
+from hadelect.core.scheduler import marks
 from hadelect.core.state import LONG_AGO, Draft, KnownLeadership, LeaderState, Promise, State
 from hadelect.core.vocabulary import (
     ControlleeState,

@@ -83,7 +83,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import LOCK, Arbitration, Cause, Hold, Identity, Rules, VoteDenial
 
 Fact = str | int | float | bool

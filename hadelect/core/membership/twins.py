@@ -16,10 +16,10 @@ sides would have a majority. So in mode majority:
 
 from hadelect.core.events import PeerRefused
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind
 from hadelect.core.messages import Hello
 from hadelect.core.queries import is_calling, reached, reaches
 from hadelect.core.state import ConfigChange, Draft, PeerView, State, Twin
+from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import Arbitration, Machines, Name, PoolConfig, Rules
 
 NEITHER = "-"  # No machine has this id.

@@ -12,10 +12,10 @@ Leaders of two modes need no common voter, so at most one mode may be confirmed 
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind
 from hadelect.core.messages import Hello
 from hadelect.core.queries import mode_is_confirmed, mode_waits_for, reaches
 from hadelect.core.state import Draft
+from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import NO_MODE, Role, Rules
 
 

@@ -11,13 +11,12 @@
 
 from typing import assert_never
 
-from hadelect.core import commands
 from hadelect.core.effects import SendDatagram
+from hadelect.core.election.leader import become_leader
+from hadelect.core.election.lease import claimed_margin
+from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import Persisted
 from hadelect.core.frozen import replace
-from hadelect.core.leader import become_leader
-from hadelect.core.lease import claimed_margin
-from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import (
     PreVote,
     PreVoteReply,
@@ -38,8 +37,9 @@ from hadelect.core.queries import (
     seniors_ahead,
     standing_of,
 )
-from hadelect.core.roles import change_role, to_passive, wait_again
+from hadelect.core.scheduler import actions
 from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.vocabulary import (
     LOCK,
     NO_CONFIG,
@@ -175,8 +175,8 @@ def start_vote(rules: Rules, state: Draft) -> None:
         to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.MAY_NOT_STAND, obstacle=because))
         schedule(rules, state, candidacy, rules.round_ms)
         return
-    if silent := commands.leader_to_fence(rules, state):
-        commands.fence_first(rules, state, candidacy, silent)
+    if silent := actions.leader_to_fence(rules, state):
+        actions.fence_first(rules, state, candidacy, silent)
         return
     term = next_own_term(rules, state, state.now)
     record = replace(

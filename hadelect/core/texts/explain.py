@@ -8,7 +8,6 @@
 from collections.abc import Iterable, Iterator
 from typing import assert_never
 
-from hadelect.core import replica_gate
 from hadelect.core.messages import PeerState
 from hadelect.core.queries import (
     best_successor,
@@ -30,8 +29,10 @@ from hadelect.core.queries import (
     turn_of,
     unready_because,
 )
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler import start_gate
 from hadelect.core.state import LONG_AGO, Candidacy, LeaderState, PeerView, Phase, State
-from hadelect.core.text import (
+from hadelect.core.texts.sentences import (
     CAUSES,
     REFUSALS,
     Reason,
@@ -42,7 +43,6 @@ from hadelect.core.text import (
     refused,
     stranger,
 )
-from hadelect.core.versions import Replica
 from hadelect.core.vocabulary import (
     CommandKind,
     ControlleeState,
@@ -431,11 +431,11 @@ def lines(rules: Rules, state: State) -> Iterator[Reason]:
             Topic.STATE, version=str(mine.version), lag_seconds=lag, behind=lag_in_words(lag)
         )
     for name in reached(rules, state, state.now):
-        if because := replica_gate.no_link(rules, state, name):
+        if because := start_gate.no_link(rules, state, name):
             yield hindrance(Topic.PEER_STATE_NO_LINK, peer=name, because=because)
-    for peer, copy in replica_gate.replicas(rules, state):
-        if replica_gate.too_old(rules, state, copy):
-            behind = replica_gate.age(copy)
+    for peer, copy in start_gate.replicas(rules, state):
+        if start_gate.too_old(rules, state, copy):
+            behind = start_gate.age(copy)
             yield hindrance(Topic.PEER_STATE_BEHIND, peer=peer.name, behind=behind)
 
 
@@ -445,7 +445,7 @@ def of_leader(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
     if run is not None and run.errand is CommandKind.FLUSH_STATE:
         yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another member")
     elif run is not None or state.gate.awaits_mark:
-        why = state.gate.because or replica_gate.waits_for(rules, state, mine)
+        why = state.gate.because or start_gate.waits_for(rules, state, mine)
         yield hindrance(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
     if mine.problem:
         yield hindrance(Topic.STATE_PROBLEM, because=mine.problem)

@@ -10,15 +10,13 @@
 5. A clean stop writes down which promise still holds. After that record nothing is promised.
 """
 
-from hadelect.core import commands, cooldown, planned_stop, replica_gate
-from hadelect.core.candidate import schedule, start_candidacy
 from hadelect.core.effects import Answer, Quit
+from hadelect.core.election.candidate import schedule, start_candidacy
+from hadelect.core.election.lease import proves, release
+from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
-from hadelect.core.lease import proves, release
-from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     active_promise,
     barred_because,
@@ -29,9 +27,11 @@ from hadelect.core.queries import (
     reaches,
     unready_because,
 )
-from hadelect.core.roles import change_role, to_passive
+from hadelect.core.scheduler import actions, cooldown, planned_stop, start_gate
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
-from hadelect.core.text import end_of, held, stranger
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import end_of, held, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
     PLANNED,
@@ -55,13 +55,13 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     if state.leading is None or state.leaving is not None:
         return
     state.leaving, state.restart_at = leaving, None
-    replica_gate.cancel(state)
-    replica_gate.record_planned_end(rules, state, leaving)
+    start_gate.cancel(state)
+    start_gate.record_planned_end(rules, state, leaving)
     if leaving.successor:
         state.log(Kind.RESIGNS_TO, successor=leaving.successor, because=leaving.because)
     else:
         state.log(Kind.RESIGNS, because=leaving.because)
-    commands.stop(rules, state, leaving)
+    actions.stop(rules, state, leaving)
 
 
 def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
@@ -73,9 +73,9 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         ended = logged(Kind.ENDED, scheduler=rules.identity.controllee, because=event.because)
         state.emit(ended, warning=True)
         cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
-        leaving = ResignState(replica_gate.successor(rules, state), cause, event.because)
+        leaving = ResignState(start_gate.successor(rules, state), cause, event.because)
     state.leaving = replace(leaving, secret=event.secret, ended_at=state.now)
-    commands.undo(rules, state, leaving.cause, leaving.successor)
+    actions.undo(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)
 
 
@@ -84,13 +84,13 @@ def continue_resign(rules: Rules, state: Draft) -> None:
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
         return
-    if commands.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
+    if actions.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
         return
-    owes_flush = replica_gate.owes_flush(state, leading)
+    owes_flush = start_gate.owes_flush(state, leading)
     if takes_place_back(rules, state, leaving) and not (owes_flush and takes_copies(rules, state)):
         stand_again(rules, state, leaving)
     elif owes_flush:
-        replica_gate.flush(rules, state, leaving)
+        start_gate.flush(rules, state, leaving)
     else:
         resign(rules, state, leaving)
 
@@ -135,7 +135,7 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
         refusal = f"{rules.me} does not lead any more"
     else:
         refusal = cooldown.make_way_refusal(rules, state, asked)
-    harm = replica_gate.copy_refusal if asked.cannot_save else move_refusal
+    harm = start_gate.copy_refusal if asked.cannot_save else move_refusal
     if refusal := refusal or harm(rules, state, asked.to):
         state.answer(asked.id, refusal, ok=False)
         return
@@ -155,7 +155,7 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     because = declined(rules, state, leaving.successor)
     if not because:
         return
-    other, stays = replica_gate.successor(rules, state), may_stay(rules, state, leaving)
+    other, stays = start_gate.successor(rules, state), may_stay(rules, state, leaving)
     is_harmful = stays and (leaving.cause is Cause.PRIMARY or move_refusal(rules, state, other))
     if other is not None and not is_harmful and not declined(rules, state, other):
         state.leaving = replace(leaving, successor=other)
@@ -170,7 +170,7 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     else:
         return  # Our last copy is better there than nowhere.
     state.warn(Kind.SUCCESSOR_DECLINES, successor=leaving.successor, because=because)
-    replica_gate.cancel(state)
+    start_gate.cancel(state)
     continue_resign(rules, state)
 
 
@@ -214,7 +214,7 @@ def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Resign in our own favour: the supervisor has closed this term."""
     assert state.leading is not None
     proof = DeathProof(state.term, rules.me, leaving.secret)
-    if replica_gate.owes_flush(state, state.leading):
+    if start_gate.owes_flush(state, state.leading):
         leaving = replace(leaving, unflushed=state.record.planned_end)
     resign(rules, state, replace(leaving, successor=rules.me))
     why = logged(Kind.RESIGNED, because=leaving.called_off)
@@ -226,7 +226,7 @@ def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
-    successor = asked.to or replica_gate.successor(rules, state)
+    successor = asked.to or start_gate.successor(rules, state)
     insists = asked.force or asked.even_if_not_ready
     leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id, insists=insists)
     if refusal := handover_refusal(rules, state, asked):
@@ -268,7 +268,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 
 def harm_of(rules: Rules, state: State, asked: Handover) -> str:
     """Return the harm that this handover would do and that its options do not accept, or ""."""
-    to = asked.to or replica_gate.successor(rules, state)
+    to = asked.to or start_gate.successor(rules, state)
     if asked.even_if_not_ready:
         return "" if asked.force else leader_refusal(rules, state, to)
     if unable := unable_successor(state, to):
@@ -278,7 +278,7 @@ def harm_of(rules: Rules, state: State, asked: Handover) -> str:
 
 def move_refusal(rules: Rules, state: State, to: Name | None) -> str:
     """Return why no planned move to that member begins now, or "" if one may."""
-    return leader_refusal(rules, state, to) or replica_gate.copy_refusal(rules, state, to)
+    return leader_refusal(rules, state, to) or start_gate.copy_refusal(rules, state, to)
 
 
 def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
@@ -291,7 +291,7 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
     wanted = (change.settings.members, change.settings.hold) if change else None
     if wanted not in (None, (rules.identity.members, rules.hold)):
         return "another command is changing the members, or pauses the pool: type this again"
-    return replica_gate.flush_refusal(rules, state, to)
+    return start_gate.flush_refusal(rules, state, to)
 
 
 def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
@@ -306,7 +306,7 @@ def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
     """Return a warning if the successor is not ready, or ""."""
-    to = to or replica_gate.successor(rules, state)
+    to = to or start_gate.successor(rules, state)
     says = state.peer(to).standing if to and to in rules.peers else None
     return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
 
@@ -325,7 +325,7 @@ def unfit_peer(rules: Rules, state: State, name: Name) -> str:
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
     state.ending = True
     if state.leading:
-        successor = replica_gate.successor(rules, state)
+        successor = start_gate.successor(rules, state)
         begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
     else:
         to_passive(rules, state, Cause.SHUTDOWN, logged(Kind.SHUTS_DOWN, signal=asked.because))

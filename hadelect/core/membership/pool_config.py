@@ -19,14 +19,13 @@ has had its first leader. This is Raft's joint consensus for a single value.
 
 from collections.abc import Iterable
 
-from hadelect.core import twins
 from hadelect.core.effects import Record, Send
+from hadelect.core.election.lease import agreed_lease, majority_until
+from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
-from hadelect.core.lease import agreed_lease, majority_until
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.membership import twins
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     leader_lives,
     may_still_run_ms,
@@ -35,10 +34,11 @@ from hadelect.core.queries import (
     reached,
     reaches,
 )
-from hadelect.core.replica_gate import UNKNOWN_YET
-from hadelect.core.roles import change_role, to_passive
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.state import ConfigChange, Draft, LeaderState, LeaseWish, Offer, PeerView, State
-from hadelect.core.text import difference, held
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import difference, held
 from hadelect.core.vocabulary import (
     FORCE_LEAP,
     LOCK,

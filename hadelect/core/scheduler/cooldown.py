@@ -14,9 +14,9 @@ cannot hold the service address. Once it has handed over, that member looks well
 
 from hadelect.core.events import MakeWay
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind
 from hadelect.core.queries import is_candidate_peer
 from hadelect.core.state import Draft, PrimaryReturns, State
+from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import PLANNED, Cause, Millis, Name, Rules
 
 RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.

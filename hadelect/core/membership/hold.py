@@ -20,9 +20,7 @@ high availability.
 
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind
-from hadelect.core.messages import HoldsConfig, PeerState
-from hadelect.core.pool_config import (
+from hadelect.core.membership.pool_config import (
     change_under_way,
     id_of,
     impose,
@@ -30,7 +28,7 @@ from hadelect.core.pool_config import (
     upgrades_first,
     with_config,
 )
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.messages import HoldsConfig, PeerState
 from hadelect.core.queries import (
     is_idle,
     leader_lives,
@@ -41,7 +39,9 @@ from hadelect.core.queries import (
     reaches,
 )
 from hadelect.core.state import ConfigChange, Draft, LeaderlessHold, State
-from hadelect.core.text import end_of, force_without, held, stranger
+from hadelect.core.texts.log_events import Kind
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import end_of, force_without, held, stranger
 from hadelect.core.vocabulary import (
     LOCK,
     ControlleeState,

@@ -12,9 +12,13 @@
 
 from typing import assert_never
 
-from hadelect.core import candidate, commands, cooldown, replica_gate
-from hadelect.core.candidate import give_up
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
+from hadelect.core.election import candidate
+from hadelect.core.election.candidate import give_up
+from hadelect.core.election.leader import say_alive
+from hadelect.core.election.lease import release
+from hadelect.core.election.resign import begin_resign, continue_resign, on_tree_dead
+from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import (
     ActivationChanged,
     CommandFinished,
@@ -31,14 +35,10 @@ from hadelect.core.events import (
     SupervisorReady,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.leader import say_alive
-from hadelect.core.lease import release
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import Controllee, DeathProof, Resign
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import is_idle, lacks_state, unfit_because
-from hadelect.core.resign import begin_resign, continue_resign, on_tree_dead
-from hadelect.core.roles import change_role, to_passive
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler import actions, cooldown, start_gate
 from hadelect.core.state import (
     Candidacy,
     Check,
@@ -50,7 +50,8 @@ from hadelect.core.state import (
     ResignState,
     State,
 )
-from hadelect.core.versions import Replica
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import (
     PLANNED,
     Cause,
@@ -78,7 +79,7 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
     if state.role is Role.PRE:
         change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
         # The previous run may have ended without HAD_POST_STOP.
-        commands.ask(rules, state, CommandKind.POST_STOP, Cause.BOOT)
+        actions.ask(rules, state, CommandKind.POST_STOP, Cause.BOOT)
 
 
 def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
@@ -89,7 +90,7 @@ def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
     state.emit(event, warning=True)
     if waits_to_start(state) and not state.leaving and not rules.holds:
         why = f"{rules.identity.controllee} cannot be started here again: {stuck.because}"
-        successor = replica_gate.successor(rules, state)
+        successor = start_gate.successor(rules, state)
         begin_resign(rules, state, ResignState(successor, Cause.UNFIT, why))
     elif state.role is Role.ELECTION:
         to_passive(rules, state, Cause.UNFIT, event)
@@ -152,9 +153,9 @@ def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
     """End the scheduler as if its probes had failed. In a pause nothing is ended."""
     runs_still = state.controllee.state is ControlleeState.RUNNING and stuck.term == state.term
     if state.leading is not None and runs_still and not (state.leaving or rules.paused):
-        commands.stop_probing(state)
+        actions.stop_probing(state)
         name = rules.identity.controllee
-        commands.end_hung(state, logged(Kind.STUCK, scheduler=name, because=stuck.because))
+        actions.end_hung(state, logged(Kind.STUCK, scheduler=name, because=stuck.because))
 
 
 def waits_to_start(state: State) -> bool:
@@ -196,7 +197,7 @@ def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         return
     first = state.controllee.state is not ControlleeState.RUNNING
     if first and not rules.paused:
-        commands.start_probing(rules, state)
+        actions.start_probing(rules, state)
     state.controllee = replace(
         state.controllee, name=name, state=event.state, pid=event.pid, since=event.since
     )
@@ -206,7 +207,7 @@ def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     if first:
         restarted = state.exits or leading.restarting
         cause, old = (Cause.RESTART, rules.me) if restarted else (leading.cause, leading.old)
-        commands.ask(rules, state, CommandKind.POST_START, cause, (old, rules.me))
+        actions.ask(rules, state, CommandKind.POST_START, cause, (old, rules.me))
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
@@ -221,7 +222,7 @@ def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     else:
         broadcast_death_proof(rules, state, event)
         new = state.leader if state.leader != rules.me else None
-        commands.undo(rules, state, Cause.LOST_AUTHORITY, new, event.term)
+        actions.undo(rules, state, Cause.LOST_AUTHORITY, new, event.term)
     if probe:  # Cancelled last, so that the Resign leaves first.
         state.do(Cancel(probe))
 
@@ -248,12 +249,12 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     kind = Kind.ENDED_FOR_RESTART if planned else Kind.ENDED
     ended = logged(kind, scheduler=rules.identity.controllee, because=because)
     state.emit(ended, warning=not planned)
-    commands.stop_probing(state)
+    actions.stop_probing(state)
     if event.exec_failed:
         resign_unfit(rules, state, because)
         return
     state.leading = leading = replace(leading, has_run=True)
-    commands.undo(rules, state, Cause.RESTART)
+    actions.undo(rules, state, Cause.RESTART)
     mark_stopped(rules, state)
     if leading.stays_stopped:
         state.leading = replace(leading, restarting=False)
@@ -266,7 +267,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         state.leading = replace(leading, lacked=True, permit=Permit.NONE)
         state.restart_at = state.now
     elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
-        commands.start_after(state, rules.heartbeat_ms)
+        actions.start_after(state, rules.heartbeat_ms)
     else:
         start_again(rules, state, because)
 
@@ -281,7 +282,7 @@ def start_again(rules: Rules, state: Draft, because: str) -> None:
         resign_unfit(rules, state, f"{name} ended {times} within HAD_RESTART_WINDOW: {because}")
         return
     state.controllee = replace(state.controllee, restarts=state.controllee.restarts + 1)
-    commands.start_after(state, pause_before(exits))
+    actions.start_after(state, pause_before(exits))
 
 
 def wait_for_resume(rules: Rules, state: Draft) -> None:
@@ -297,14 +298,14 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
     if state.leading is None or state.leaving:
         return
     if rules.paused:
-        commands.stop_probing(state)
+        actions.stop_probing(state)
         state.restart_at = None
     elif is_idle(state):
         restart_after_pause(state)
     elif state.leading.stays_stopped:
         restart_after_stop(state)
     elif state.controllee.state is ControlleeState.RUNNING and state.check.due is None:
-        commands.start_probing(rules, state)
+        actions.start_probing(rules, state)
 
 
 def restart_after_pause(state: Draft) -> None:
@@ -327,7 +328,7 @@ def pause_before(restart_number: int) -> int:
 
 def restart_due(state: State) -> Millis | None:
     """When to restart the scheduler, but not before HAD_POST_STOP of its end is over."""
-    return None if commands.is_pending(state, CommandKind.POST_STOP) else state.restart_at
+    return None if actions.is_pending(state, CommandKind.POST_STOP) else state.restart_at
 
 
 def restart(rules: Rules, state: Draft) -> None:
@@ -336,14 +337,14 @@ def restart(rules: Rules, state: Draft) -> None:
     if leading is None or due is None or state.now < due:
         return
     if leading.deadline <= state.now or lacks_state(rules, state):
-        commands.start_after(state, rules.heartbeat_ms)
+        actions.start_after(state, rules.heartbeat_ms)
         return
-    if leading.started and not rules.holds and replica_gate.heard_of_newer(state):
+    if leading.started and not rules.holds and start_gate.heard_of_newer(state):
         make_way_for_newer_state(rules, state, leading)
         return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
     state.restart_at = None
-    replica_gate.start(rules, state, Cause.RESTART, rules.me)
+    start_gate.start(rules, state, Cause.RESTART, rules.me)
 
 
 def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
@@ -354,7 +355,7 @@ def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -
     """
     state.leading = replace(leading, started=False)  # So there is no last state to hand over.
     why = "its scheduler has not run, and another member has a newer state"
-    begin_resign(rules, state, ResignState(replica_gate.successor(rules, state), Cause.UNFIT, why))
+    begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
 
 
 def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
@@ -363,7 +364,7 @@ def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     """
     if rules.paused:
         wait_for_resume(rules, state)
-    elif successor := replica_gate.successor(rules, state):
+    elif successor := start_gate.successor(rules, state):
         state.fitness = replace(state.fitness, controllee=because)
         resign_with_cooldown(rules, state, ResignState(successor, Cause.UNFIT, because))
     else:
@@ -374,7 +375,7 @@ def try_again(rules: Rules, state: Draft) -> None:
     name = rules.identity.controllee
     state.exits = (*[at for at in state.exits if at < state.now], state.now)
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
-    commands.start_after(state, pause_before(max(RESTARTS_ALONE, len(state.exits))))
+    actions.start_after(state, pause_before(max(RESTARTS_ALONE, len(state.exits))))
     if len(state.exits) <= rules.restart_limit:
         state.log(Kind.TRIED_AGAIN, scheduler=name)
 
@@ -435,7 +436,7 @@ def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
     if runs:
         begin_to_end(rules, state)
     else:
-        replica_gate.cancel(state)
+        start_gate.cancel(state)
         mark_stopped(rules, state)
         state.restart_at = None
 
@@ -451,7 +452,7 @@ def may_stop(state: State) -> bool:
 
 def begin_to_end(rules: Rules, state: Draft) -> None:
     if CommandKind.PRE_STOP in rules.errands:
-        commands.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
+        actions.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
     else:
         end_for_restart(state)
 
@@ -472,8 +473,8 @@ def restart_refusal(rules: Rules, state: State) -> str:
 
 
 def end_for_restart(state: Draft) -> None:
-    commands.stop_probing(state)
-    commands.mark_stopping(state)
+    actions.stop_probing(state)
+    actions.mark_stopping(state)
     state.do(EndRun(state.term, "restarted by an operator"))
 
 
@@ -484,7 +485,7 @@ def ends_for_restart(state: State) -> bool:
     """
     restarting = state.leading is not None and state.leading.restarting
     stopping = state.controllee.state is ControlleeState.STOPPING
-    in_hook = commands.is_pending(state, CommandKind.PRE_STOP)
+    in_hook = actions.is_pending(state, CommandKind.PRE_STOP)
     return restarting and (stopping or in_hook) and not state.check.hung
 
 
@@ -556,7 +557,7 @@ FENCE_LONGEST_MS = 60_000
 def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
     asking, gate, hook = state.candidacy, state.gate, state.hooks.running
     if ran.id == state.check.id:
-        commands.on_checked(rules, state, ran)
+        actions.on_checked(rules, state, ran)
     elif asking and ran.id == asking.fence_id:
         on_fenced(rules, state, asking, ran)
     elif gate.run and gate.retry_at is None and ran.id == gate.run.id:
@@ -568,7 +569,7 @@ def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
         if wanted:
             on_hook(rules, state, hook, ran)
         continue_resign(rules, state)
-        commands.begin_next(state)
+        actions.begin_next(state)
 
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
@@ -576,7 +577,7 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
     if run.errand is CommandKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING
-        commands.stop_compared(rules, state, state.leaving, runs=runs_still)
+        actions.stop_compared(rules, state, state.leaving, runs=runs_still)
         return
     if ran.outcome is not Outcome.DONE:
         state.hooks = replace(state.hooks, failed=(run.errand, run.id))
@@ -592,7 +593,7 @@ def before_start(rules: Rules, state: Draft, ran: CommandFinished) -> None:
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
     else:
-        replica_gate.after_hook(rules, state)
+        start_gate.after_hook(rules, state)
 
 
 def before_stop(state: Draft) -> None:
@@ -653,7 +654,7 @@ def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None
         state.warn(Kind.STATE_READY_WITH_LOSS, took_ms=took_ms, version=version, loss=ran.because)
     else:
         state.log(Kind.STATE_READY, took_ms=took_ms, version=version)
-    replica_gate.on_prepared(rules, state, run)
+    start_gate.on_prepared(rules, state, run)
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
@@ -664,7 +665,7 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
     stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
     if ran.outcome is Outcome.FAILED:
         state.leading = replace(state.leading, permit=Permit.NONE)
-    if not stays and (heir := replica_gate.heir(rules, state, state.replica)):
+    if not stays and (heir := start_gate.heir(rules, state, state.replica)):
         state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
         resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))
         return
@@ -682,7 +683,7 @@ def flushed(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
         state.log(Kind.STATE_HANDED_OVER, version=str(version), successor=successor)
     else:
         assert state.leaving is not None
-        at_risk = replica_gate.at_risk(rules, state, state.leaving.successor)
+        at_risk = start_gate.at_risk(rules, state, state.leaving.successor)
         state.warn(Kind.STATE_NOT_HANDED_OVER, because=ran.because, at_risk=at_risk)
         if state.leaving.cause in PLANNED:
             state.leaving = replace(state.leaving, unflushed=state.record.planned_end)
@@ -719,7 +720,7 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
 def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
     """A member that lacked the newest state has it now: it is fit before its cooldown is over."""
     fitness = state.fitness
-    lacks = mine.problem or not mine.ready or replica_gate.awaited(rules, state, mine)
+    lacks = mine.problem or not mine.ready or start_gate.awaited(rules, state, mine)
     if not fitness.state or lacks:
         return
     until = fitness.until if fitness.controllee else None

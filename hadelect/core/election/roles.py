@@ -5,11 +5,11 @@
 3. A former leader has no secret for a next term until the supervisor provides one.
 """
 
-from hadelect.core import commands, replica_gate
 from hadelect.core.effects import Cancel, Emit, EndLeadership
-from hadelect.core.log_events import LogEvent
 from hadelect.core.messages import Withdraw
+from hadelect.core.scheduler import actions, start_gate
 from hadelect.core.state import Draft, Gate, Phase
+from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import Cause, Millis, Role, Rules
 
 # Log a warning if a leader loses the leadership for one of these causes.
@@ -34,15 +34,15 @@ def leave_leader(rules: Rules, state: Draft, because: str) -> None:
     assert leading is not None
     if not leading.closed:
         state.do(EndLeadership(state.term, kill=True, because=because))
-        commands.mark_stopping(state)
+        actions.mark_stopping(state)
         state.secret_hash = ""
     if leading.change and leading.change.command:
         state.answer_unknown(leading.change.command, because)
     if state.leaving and state.leaving.command:
         state.answer_unknown(state.leaving.command, because)
-    commands.stop_probing(state)
-    commands.cancel_hooks(state)
-    replica_gate.cancel(state)
+    actions.stop_probing(state)
+    actions.cancel_hooks(state)
+    start_gate.cancel(state)
     state.leading = state.leaving = state.leader = state.restart_at = None
     state.gate, state.exits = Gate(), ()
     state.report_due = state.now

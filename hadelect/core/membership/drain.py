@@ -7,13 +7,12 @@
    it decides. That one refuses if no third member could lead.
 """
 
-from hadelect.core import resign
 from hadelect.core.effects import Send
+from hadelect.core.election import resign
+from hadelect.core.election.roles import to_passive
 from hadelect.core.events import Drain
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import AskState, StateReply
-from hadelect.core.pool_name import HADELECT
 from hadelect.core.queries import (
     is_candidate_peer,
     leader_lives,
@@ -22,10 +21,11 @@ from hadelect.core.queries import (
     reaches,
     standing_of,
 )
-from hadelect.core.replica_gate import successor
-from hadelect.core.roles import to_passive
+from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.state import Draft, PeerView, PendingDrain, ResignState, State
-from hadelect.core.text import LONGEST_STORED_REASON, end_of, held, shortened
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import LONGEST_STORED_REASON, end_of, held, shortened
 from hadelect.core.vocabulary import Cause, Millis, Name, Role, Rules
 
 FORCE = "--force leaves the pool without a leader"

@@ -9,7 +9,7 @@ If `monitor`, the page or `history --moves` must know of it, see runtime/telemet
 from enum import Enum, unique
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 
 
 @unique

@@ -12,10 +12,8 @@
 
 from collections.abc import Iterator
 
-from hadelect.core import commands, marks
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind
 from hadelect.core.queries import (
     best_successor,
     candidates,
@@ -33,8 +31,10 @@ from hadelect.core.queries import (
     turn_of,
 )
 from hadelect.core.replication.events import LeaderUpdate, Prepare
+from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
+from hadelect.core.scheduler import actions, marks
 from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, ResignState, State
-from hadelect.core.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
+from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import (
     MAX_TERM,
     PLANNED,
@@ -96,7 +96,7 @@ def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
 def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.GIVEN)
-    if not commands.begin_start(rules, state, cause, old):
+    if not actions.begin_start(rules, state, cause, old):
         after_hook(rules, state)
 
 
@@ -104,7 +104,7 @@ def after_hook(rules: Rules, state: Draft) -> None:
     """Start the scheduler. The first start of a leadership waits for its mark."""
     assert state.leading is not None
     if state.replica is None or state.leading.started:
-        commands.start_now(rules, state)
+        actions.start_now(rules, state)
     else:
         state.gate = Gate(awaits_mark=True)
 
@@ -156,7 +156,7 @@ def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> st
 def start_if_marked(rules: Rules, state: Draft) -> None:
     if state.gate.awaits_mark and marks.is_stored(rules, state):
         state.gate = Gate()
-        commands.start_now(rules, state)
+        actions.start_now(rules, state)
 
 
 def tick(rules: Rules, state: Draft) -> None:

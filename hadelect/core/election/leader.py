@@ -10,11 +10,8 @@
    majority: the later term stays; the earlier leader has lost its authority already.
 """
 
-from hadelect.core import cooldown, replica_gate
 from hadelect.core.effects import ChangeTerm, Emit, Send
-from hadelect.core.events import PeerRefused, Persisted
-from hadelect.core.frozen import replace
-from hadelect.core.lease import (
+from hadelect.core.election.lease import (
     claimed_margin,
     extend_by_acks,
     extend_without_acks,
@@ -22,7 +19,9 @@ from hadelect.core.lease import (
     with_ack,
     with_next_heartbeat,
 )
-from hadelect.core.log_events import Kind, logged
+from hadelect.core.election.roles import change_role
+from hadelect.core.events import PeerRefused, Persisted
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
 from hadelect.core.queries import (
     credible,
@@ -34,9 +33,10 @@ from hadelect.core.queries import (
     standing_of,
     yields_to,
 )
-from hadelect.core.roles import change_role
+from hadelect.core.replication.versions import UNREPLICATED, StateMark
+from hadelect.core.scheduler import cooldown, start_gate
 from hadelect.core.state import Candidacy, Draft, LeaderState, State
-from hadelect.core.versions import UNREPLICATED, StateMark
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     LOCK,
     MAX_TERM,
@@ -76,7 +76,7 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     elected = logged(Kind.ELECTED, voters=backers, because=str(candidacy.reason))
     change_role(rules, state, Role.LEADER, candidacy.cause, elected)
     cooldown.on_elected(rules, state, leading.old, candidacy.cause)
-    replica_gate.start(rules, state, candidacy.cause, leading.old)
+    start_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
     # Written because others may ask after a power cut which term was led.
     mark = state.record.mark if state.replica else StateMark(state.term, 0, UNREPLICATED)

@@ -1,11 +1,17 @@
 """The voter's side: pre-votes, votes and withdrawals; then how a member follows a leader."""
 
-from hadelect.core import marks
-from hadelect.core.candidate import start_vote_at_once
 from hadelect.core.effects import Send
+from hadelect.core.election.candidate import start_vote_at_once
+from hadelect.core.election.lease import (
+    grant,
+    grant_refusal,
+    promise_to_leader,
+    proves,
+    release,
+    remember,
+)
+from hadelect.core.election.roles import to_passive, wait_again
 from hadelect.core.frozen import replace
-from hadelect.core.lease import grant, grant_refusal, promise_to_leader, proves, release, remember
-from hadelect.core.log_events import Kind, logged
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -29,8 +35,9 @@ from hadelect.core.queries import (
     standing_of,
     turn_of,
 )
-from hadelect.core.roles import to_passive, wait_again
+from hadelect.core.scheduler import marks
 from hadelect.core.state import LONG_AGO, Draft, Phase, State
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     Cause,
     ConfigId,

@@ -3,9 +3,9 @@
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
 from hadelect.core.events import CommandFinished
 from hadelect.core.frozen import replace
-from hadelect.core.log_events import Kind, LogEvent, logged
 from hadelect.core.queries import reaches
 from hadelect.core.state import Candidacy, Check, Draft, PeerView, Permit, Phase, ResignState, State
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.vocabulary import (
     NO_TERM,
     OF_STATE,

@@ -1,0 +1,1 @@
+"""These modules decide when the leader starts, restarts and stops its scheduler."""

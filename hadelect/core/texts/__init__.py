@@ -1,0 +1,1 @@
+"""These modules turn the core's values into sentences for people."""
