@@ -34,6 +34,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.runtime.net.tls import DAY, WARNED
 from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import (
     DAYS,
     Authority,
@@ -52,7 +53,6 @@ from hadelect.setup.conf import replication_list
 from hadelect.setup.files import File, content_of, finish_writing, write_all
 from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
-from hadelect.setup.parcel import Parcel, Purpose, read_parcel
 from hadelect.setup.pool import entry_of
 from hadelect.setup.steps import carry
 
@@ -277,8 +277,8 @@ def issue(  # noqa: PLR0913 - One parameter per option.
             purpose, conf = Purpose.CLIENT if client else Purpose.MEMBER, site.conf
         else:
             purpose, conf = Purpose.NEWCOMER, _with_newcomer(site, entry, is_witness=witness)
-        parcel = Parcel(entry.host, purpose, conf, identity)
-        _write(site, site.layout.to_carry(parcel, old_format=old_format or census.has_old_release))
+        carried = CarriedFile(entry.host, purpose, conf, identity)
+        _write(site, site.layout.to_carry(carried, old_format=old_format or census.has_old_release))
         print_steps([carry(site.layout, [entry.host], f"{HADELECT} init --from")])
 
 
@@ -318,8 +318,8 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
         others = [one for one in census.machines if one is not census.find(me.host)]
         for machine in others:
             renewed = authority.issue(machine.names, days, is_client=machine.is_client)
-            parcel = _renewal(site, machine, renewed)
-            files += site.layout.to_carry(parcel, old_format=old_format or census.has_old_release)
+            carried = _renewal(site, machine, renewed)
+            files += site.layout.to_carry(carried, old_format=old_format or census.has_old_release)
         _install(site, files)
         try:
             _reload(site)
@@ -327,17 +327,17 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
             _tell_of_others(site, census, others)
 
 
-def _renewal(site: Site, machine: Machine, identity: Identity) -> Parcel:
+def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
     """A file that still waits for a new machine keeps its purpose, so that `init` can take it."""
-    parcel = Parcel(machine.host, Purpose.MEMBER, site.conf, identity)
+    carried = CarriedFile(machine.host, Purpose.MEMBER, site.conf, identity)
     if machine.is_client:
-        return replace(parcel, purpose=Purpose.CLIENT)
+        return replace(carried, purpose=Purpose.CLIENT)
     if not machine.is_in_file:
         with contextlib.suppress(SetupError):
-            waiting = read_parcel(site.layout.parcel_of(machine.host))
+            waiting = read_carried_file(site.layout.carried_file_of(machine.host))
             if waiting.purpose is Purpose.NEWCOMER:
                 return replace(waiting, identity=identity)
-    return parcel
+    return carried
 
 
 def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
@@ -363,28 +363,28 @@ def install(source: ConfigSource, file: str) -> None:
     It tries the certificate first, and keeps the present one if the new one would not work.
     """
     try:
-        parcel = read_parcel(Path(file))
+        carried = read_carried_file(Path(file))
     except SetupError as error:
         raise Failure(str(error), Exit.REFUSED) from error
-    follow_file(file, parcel.pool_name)
+    follow_file(file, carried.pool_name)
     with site_of(source) as site:
         finish_writing(site.home)
-        hosts = _hosts_served(site, parcel, file)
-        _require_same_trust(site, parcel.identity, file)
+        hosts = _hosts_served(site, carried, file)
+        _require_same_trust(site, carried.identity, file)
         try:
-            parcel.identity.require_usable(hosts)
+            carried.identity.require_usable(hosts)
         except SetupError as error:
             raise SetupError(f"{file}: {error}") from error
-        _install(site, identity_files(site.tls, parcel.identity))
+        _install(site, identity_files(site.tls, carried.identity))
         _reload(site)
 
 
-def _hosts_served(site: Site, parcel: Parcel, file: str) -> list[str]:
+def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     """Return the names that others expect of this machine; a client has none.
 
     Raises SetupError if the file is for another machine.
     """
-    present, new = certificate_if_any(site.tls.cert), certificates_in(parcel.identity.cert)[0]
+    present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
     if present is None:  # The new certificate may mend a file that is lost.
         me = next((one for one in voters if one.name == own_entry_of(site.pool)), None)
@@ -396,19 +396,19 @@ def _hosts_served(site: Site, parcel: Parcel, file: str) -> list[str]:
         hosts = site.hosts_of(mine[0] if len(mine) == 1 else own_entry_among(mine))
         names = hosts
     else:
-        hosts, names = [parcel.host], names_of(present)
+        hosts, names = [carried.host], names_of(present)
     if set(map(plain_name, names)).isdisjoint(names_of(new)):
-        raise SetupError(f"{file} is for {parcel.host}, and this machine is {names[0]}")
+        raise SetupError(f"{file} is for {carried.host}, and this machine is {names[0]}")
     return hosts
 
 
 def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
     """Refuse a file whose authorities would cut this machine off. Raises SetupError."""
-    trusted, carried = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
-    if trusted.isdisjoint(carried):
+    trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
+    if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
     # While the authority is changed, a file from before the change knows only the old one.
-    newest = max(authority.not_valid_before_utc for authority in carried)
+    newest = max(authority.not_valid_before_utc for authority in new_authorities)
     if any(authority.not_valid_before_utc > newest for authority in trusted):
         raise SetupError(
             f"{file} would take the newest authority out of {site.tls.ca}, and this machine would"

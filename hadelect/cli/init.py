@@ -23,12 +23,12 @@ from hadelect.core.texts import pool_name
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named
-from hadelect.setup.conf import Wish, choose, require_as_meant, text_of
+from hadelect.setup.carried_file import read_carried_file
+from hadelect.setup.conf import InitRequest, choose, require_as_meant, text_of
 from hadelect.setup.files import Change, finish_writing, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout
 from hadelect.setup.other_pools import ports_for
-from hadelect.setup.parcel import read_parcel
 from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
 
 UNITS = "etc/systemd/system"
@@ -79,13 +79,15 @@ class Report:
     type=Setting(),
     help="One more line of hadelect.conf; may be repeated.",
 )
-@click.option("--from", "parcel", metavar="FILE", help="What the first machine wrote for this one.")
+@click.option(
+    "--from", "carried_path", metavar="FILE", help="What the first machine wrote for this one."
+)
 @click.option("--force", is_flag=True, help="Replace files that have another content.")
 @click.option("--dry-run", is_flag=True, help="Only say what it would write.")
 @click.option("--root", metavar="DIRECTORY", default="/", help="Write below it, to try this out.")
 @format_option
 def init(
-    parcel: str | None, force: bool, dry_run: bool, root: str, form: str, **asked: Any
+    carried_path: str | None, force: bool, dry_run: bool, root: str, form: str, **asked: Any
 ) -> NoReturn:
     """Set up a member: hadelect.conf, TLS and the systemd drop-ins. It starts nothing.
 
@@ -99,20 +101,20 @@ def init(
 
     Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
     """
-    if parcel and any(asked.values()):
+    if carried_path and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
     top, report = Path(root).absolute(), Report(dry_run)
     try:
-        carried = read_parcel(Path(parcel)) if parcel else None
-        if parcel and carried:
-            follow_file(parcel, carried.pool_name)
+        carried = read_carried_file(Path(carried_path)) if carried_path else None
+        if carried_path and carried:
+            follow_file(carried_path, carried.pool_name)
         layout = Layout(conf_of(pool_name.chosen(), top), top)
         if not dry_run and layout.conf.parent.resolve().is_relative_to(top.resolve()):
             finish_writing(layout.conf.parent)
         if carried:
             plan = other_machine(carried, layout, top / UNITS)
         else:
-            plan = first_machine(_conf(_wish(asked, top), layout, report), layout, top / UNITS)
+            plan = first_machine(_conf(_request(asked, top), layout, report), layout, top / UNITS)
         _require_below(top, plan)
         _install(plan, layout, report, force=force)
     except SetupError as error:
@@ -127,15 +129,15 @@ def init(
     sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
 
 
-def _conf(wish: Wish, layout: Layout, report: Report) -> str:
+def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
     """Raises SetupError."""
-    choice = choose(wish)
+    choice = choose(request)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
-        f"members: {', '.join(entry.host for entry in wish.members)}; they talk by mutual TLS",
+        f"members: {', '.join(entry.host for entry in request.members)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
-    text = text_of(wish, choice)
+    text = text_of(request, choice)
     require_as_meant(text, layout.conf)
     if pool_name.chosen():
         report.choices.append(_ports_in_words(settings_in(text, layout.conf)))
@@ -194,7 +196,7 @@ def _install(plan: Installation, layout: Layout, report: Report, *, force: bool)
 # --- The options, and the questions for those that are missing ---
 
 
-def _wish(asked: dict[str, Any], root: Path) -> Wish:
+def _request(asked: dict[str, Any], root: Path) -> InitRequest:
     """Raises SetupError, click.UsageError."""
     for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
         if not text.isprintable():
@@ -223,7 +225,7 @@ def _wish(asked: dict[str, Any], root: Path) -> Wish:
         address = _ask(
             "--address", "A free address for its clients, such as 10.0.0.100/24", _address
         )
-    return Wish(
+    return InitRequest(
         scheduler,
         members,
         witnesses,

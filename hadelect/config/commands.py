@@ -8,7 +8,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from hadelect.config.model import MODULE_PROBE_SECONDS, CheckSpec, Config, ErrandSpec, ExternalSpec
+from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
@@ -25,8 +25,8 @@ def scheduler_argv(settings: Settings) -> tuple[str, ...]:
     return (program, *settings.arguments(f"{name}_ARGS")) if program else ()
 
 
-def errands_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ErrandSpec], ...]:
-    """The commands that this member may run, by the values of core.vocabulary.CommandKind."""
+def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpec], ...]:
+    """The commands that this member may run, by the values of core.vocabulary.ActionKind."""
     probe = f"{settings.controllee}_CHECK"
     hooks = settings.seconds("HAD_HOOK_TIMEOUT")
     names = [(ON_LEADER_CHANGE, ON_LEADER_CHANGE, hooks)]
@@ -36,7 +36,7 @@ def errands_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ErrandSpe
         if settings.word("HAD_ARBITRATION") == "none":
             names.append((FENCE, FENCE, hooks))
     argvs = ((key, name, settings.arguments(name), limit) for key, name, limit in names)
-    return tuple((key, ErrandSpec(name, argv, limit)) for key, name, argv, limit in argvs if argv)
+    return tuple((key, ActionSpec(name, argv, limit)) for key, name, argv, limit in argvs if argv)
 
 
 def check_of(settings: Settings) -> CheckSpec:
@@ -52,14 +52,14 @@ def check_of(settings: Settings) -> CheckSpec:
     return CheckSpec(seconds(interval), settings.count(failures), seconds(timeout), is_tuned)
 
 
-def ready_of(settings: Settings) -> ErrandSpec | None:
+def ready_of(settings: Settings) -> ActionSpec | None:
     name = f"{settings.controllee}_READY"
     argv = settings.arguments(name)
-    return ErrandSpec(name, argv, READY_SECONDS) if argv else None
+    return ActionSpec(name, argv, READY_SECONDS) if argv else None
 
 
 def check_commands(settings: Settings, config: Config) -> None:
-    for spec in (*dict(config.errands).values(), *([config.ready] if config.ready else ())):
+    for spec in (*dict(config.actions).values(), *([config.ready] if config.ready else ())):
         runnable(settings, spec)
     _probe(settings, config)
     if settings.is_set(FENCE) and config.arbitration != "none":
@@ -68,7 +68,7 @@ def check_commands(settings: Settings, config: Config) -> None:
             f"is not used in mode {config.arbitration}, where the lease ends the old scheduler",
             "remove it, or move what it does into HAD_PRE_START, which may veto",
         )
-    hooks = dict(config.errands)
+    hooks = dict(config.actions)
     if "HAD_PRE_START" in hooks and "HAD_POST_STOP" not in hooks:
         settings.warn(
             "HAD_PRE_START",
@@ -77,7 +77,7 @@ def check_commands(settings: Settings, config: Config) -> None:
         )
 
 
-def runnable(settings: Settings, spec: ErrandSpec) -> None:
+def runnable(settings: Settings, spec: ActionSpec) -> None:
     program = spec.argv[0]
     if not program.startswith("/"):
         found = shutil.which(program)
@@ -91,7 +91,7 @@ def runnable(settings: Settings, spec: ErrandSpec) -> None:
 
 
 def _probe(settings: Settings, config: Config) -> None:
-    probe = dict(config.errands).get("CHECK")
+    probe = dict(config.actions).get("CHECK")
     name = f"{settings.controllee}_CHECK"
     if probe is None:
         for suffix in () if config.scheduler else PROBE_SUFFIXES:

@@ -18,7 +18,7 @@ def missing_arping(config: Config) -> tuple[str, ...]:
     """
     if shutil.which("arping", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}"):
         return ()
-    runs = ((spec.name, word) for _, spec in config.errands for word in spec.argv)
+    runs = ((spec.name, word) for _, spec in config.actions for word in spec.argv)
     return tuple(
         f"{name}: {word} uses arping, which is not installed here; without it the network looks for"
         " a moved address on the old leader: install it (Debian: iputils-arping)"
@@ -34,7 +34,7 @@ def missing_guard(config: Config) -> tuple[str, ...]:
     lock_file = config.lock_file if config.arbitration == "lock" else None
     own_disk = mount_point_of(config.state_dir)
     points = [one for one in mounts_to_guard(config.state_files, lock_file) if one != own_disk]
-    hook = dict(config.errands).get("HAD_PRE_START")
+    hook = dict(config.actions).get("HAD_PRE_START")
     return tuple(
         f"STATE_FILE: while {point} is not mounted, {config.controllee.name} would start without"
         f" its state; let HAD_PRE_START run `{guard_command(points)}`"

@@ -342,7 +342,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         log=log,
         tls=_tls(settings),
         allow_insecure=settings.boolean("HAD_ALLOW_INSECURE") or checks.trusts_hosts(settings),
-        errands=commands.errands_of(settings, leads=me not in witnesses),
+        actions=commands.actions_of(settings, leads=me not in witnesses),
         check=commands.check_of(settings),
         ready=commands.ready_of(settings),
         scheduler=settings.text("HAD_SCHEDULER"),

@@ -66,7 +66,7 @@ class ControlleeSpec:
 
 
 @frozen_struct
-class ErrandSpec:
+class ActionSpec:
     """One of the administrator's commands: a hook, the probe or the fence command."""
 
     name: str  # The variable that holds the command.
@@ -151,10 +151,10 @@ class Config:
     tls: TlsSpec | None
     allow_insecure: bool
     http_is_asked: bool = True  # Somebody has set it; otherwise any free port will do.
-    # Keys are values of core.vocabulary.CommandKind.
-    errands: tuple[tuple[str, ErrandSpec], ...] = ()
+    # Keys are values of core.vocabulary.ActionKind.
+    actions: tuple[tuple[str, ActionSpec], ...] = ()
     check: CheckSpec = CheckSpec()
-    ready: ErrandSpec | None = None
+    ready: ActionSpec | None = None
     scheduler: str = ""  # HAD_SCHEDULER.
     advertise: Path | None = None  # HTCondor's condor_advertise, which may not be installed.
     max_history: int = 4_000_000  # Bytes; 0 = no limit.
@@ -191,7 +191,7 @@ class Config:
 
         This counts three hooks: one that is running, and two of the stop itself.
         """
-        hooks = 3 * max((spec.timeout for key, spec in self.errands if key != "CHECK"), default=0.0)
+        hooks = 3 * max((spec.timeout for key, spec in self.actions if key != "CHECK"), default=0.0)
         return hooks + (self.replication.flush_timeout if self.replication else 0.0)
 
     @property

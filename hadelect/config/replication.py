@@ -12,7 +12,7 @@ from pathlib import Path
 from hadelect.config import own_entry, values
 from hadelect.config.commands import runnable
 from hadelect.config.errors import Refused, Unresolved
-from hadelect.config.model import Address, Config, ErrandSpec, LogSpec, ReplicationSpec
+from hadelect.config.model import ActionSpec, Address, Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HADELECT
@@ -125,7 +125,7 @@ def _security(settings: Settings, config: Config) -> None:
 def _command(settings: Settings, config: Config) -> None:
     assert config.replication is not None
     if argv := config.replication.snapshot_command:
-        runnable(settings, ErrandSpec("REPLICATION_SNAPSHOT_COMMAND", argv, 0))
+        runnable(settings, ActionSpec("REPLICATION_SNAPSHOT_COMMAND", argv, 0))
 
 
 def _http(settings: Settings, config: Config) -> None:

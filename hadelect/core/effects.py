@@ -8,8 +8,8 @@ from hadelect.core.messages import Message, Probe, ProbeReply
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import (
+    ActionKind,
     Cause,
-    CommandKind,
     Millis,
     Name,
     PoolConfig,
@@ -127,13 +127,13 @@ class EndRun:
 
 @frozen_struct
 class Run:
-    """Run an administrator's command, or ask the replication daemon. CommandFinished answers.
+    """Run an administrator's command, or ask the replication daemon. ActionFinished answers.
 
     If a reload has removed the hook meanwhile, report it as done: it must not veto.
     """
 
     id: int
-    errand: CommandKind
+    action: ActionKind
     term: Term
     cause: Cause
     old: Name | None = None  # The leader before.
@@ -142,7 +142,7 @@ class Run:
 
 @frozen_struct
 class Cancel:
-    """Kill this command, it is not needed any more. CommandFinished still reports its end."""
+    """Kill this command, it is not needed any more. ActionFinished still reports its end."""
 
     id: int
 
@@ -211,7 +211,7 @@ class EffectHandler(Protocol):
     def stop(self, effect: EndLeadership) -> None: ...
     def change_term(self, effect: ChangeTerm) -> None: ...
     def end_tree(self, effect: EndRun) -> None: ...
-    def run_errand(self, effect: Run) -> None: ...
+    def run_action(self, effect: Run) -> None: ...
     def cancel(self, effect: Cancel) -> None: ...
     def emit(self, effect: Emit) -> None: ...
     def answer(self, effect: Answer) -> None: ...
@@ -238,7 +238,7 @@ def carry_out(effects: Iterable[Effect], handler: EffectHandler) -> None:
             case EndRun():
                 handler.end_tree(effect)
             case Run():
-                handler.run_errand(effect)
+                handler.run_action(effect)
             case Cancel():
                 handler.cancel(effect)
             case Emit():

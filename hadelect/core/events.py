@@ -145,7 +145,7 @@ class ControlleeChanged:
 
 
 @frozen_struct
-class CommandFinished:
+class ActionFinished:
     """How the command of that Run ended."""
 
     id: int
@@ -313,7 +313,7 @@ Event = (
     | ServiceLogged
     | SchedulerStuck
     | ControlleeChanged
-    | CommandFinished
+    | ActionFinished
     | ReplicaChanged
     | ReplicationLogged
     | Persisted

@@ -57,10 +57,16 @@ def names_of(kind: Any) -> tuple[str, ...]:
 # Fields that have another name on disk. Users and older releases read it: if you rename a stored
 # field, add a row.
 _STORED_NAMES = {
+    "action": "errand",
+    "action_serial": "errand_serial",
+    "actions": "errands",
     "embargo_until": "mute_until",
     "is_pause": "untouched",
+    "lease_proposal": "lease_wish",
     "never_saw_leader": "blank",
+    "peer_state": "standing",
     "started_without_record": "forgetful",
+    "term_offsets": "seats",
     "vote_embargoed": "mute",
 }
 

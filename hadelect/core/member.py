@@ -12,10 +12,10 @@ from hadelect.core.election import candidate, leader, resign, voter
 from hadelect.core.election.lease import remember, shorten_embargo
 from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import (
+    ActionFinished,
     ActivationChanged,
     ChangePool,
     Command,
-    CommandFinished,
     ControlleeChanged,
     DeathNotice,
     Drain,
@@ -77,8 +77,8 @@ from hadelect.core.queries import (
     is_drained,
     leader_lives,
     longest_lease,
+    peer_state_of,
     reaches,
-    standing_of,
     unfit_because,
     unready_because,
     unverified_peer,
@@ -166,7 +166,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         promise_serial=0 if found and not found.clean else 1,
         replica=UNKNOWN_YET if rules.replicates and not rules.witness else None,
         config_serial=0 if found else 1,
-        lease_wish=pool_config.wish_at_start(found, record.file_lease_ms),
+        lease_proposal=pool_config.lease_proposal_at_start(found, record.file_lease_ms),
     )
     if found is not None:
         restore_promise(rules, state, found, same_boot=same_boot)
@@ -230,7 +230,7 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         keep_marked(rules, state)
     if state.leaderless is not None:
         hold.go_on(rules, state, state.leaderless)
-    if rules.errands:
+    if rules.actions:
         actions.tell_leader(rules, state)
     if state.ending and state.leading is None:
         resign.write_clean_record(rules, state)
@@ -283,7 +283,7 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             lifecycle.on_stuck(rules, state, event)
         case ControlleeChanged():
             lifecycle.on_controllee(rules, state, event)
-        case CommandFinished():
+        case ActionFinished():
             lifecycle.on_ran(rules, state, event)
         case ReplicaChanged():
             lifecycle.on_replica(rules, state, event)
@@ -393,8 +393,8 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             resign.resign_if_deserted(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
-            if view.standing and view.life != life:
-                view = replace(view, standing=after_restart(view.standing))
+            if view.peer_state and view.life != life:
+                view = replace(view, peer_state=after_restart(view.peer_state))
             view = replace(view, version=version, life=life, agrees=agrees, machine=message.machine)
             state.update_peer(heard(view, state.now))
             leader.on_peer_connected(rules, state, sender)
@@ -410,23 +410,23 @@ def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: M
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     """Handle a message that proves that the peer is alive. Most carry its PeerState."""
-    view, standing = state.peer(sender), peer_state_in(message)
+    view, peer_state = state.peer(sender), peer_state_in(message)
     if not claims_its_own(rules, sender, message):
         if sender in rules.guests:  # It leads or stands by another list: only note that.
-            state.update_peer(heard(view, state.now, standing))
+            state.update_peer(heard(view, state.now, peer_state))
         return  # Otherwise a faulty peer claims the term of another member.
-    if standing is None:
+    if peer_state is None:
         state.update_peer(heard(with_vote(view, message, state.now), state.now))
     else:
         if sender == LOCK:
-            watch_for_copy(rules, state, standing)
-        view, doubt = with_doubt(state, view, standing)
-        state.update_peer(heard(view, state.now, standing))
+            watch_for_copy(rules, state, peer_state)
+        view, doubt = with_doubt(state, view, peer_state)
+        state.update_peer(heard(view, state.now, peer_state))
         shorten_embargo(rules, state)
-        voter.on_indirect_leader(rules, state, standing)
-        leader.on_rival_leader(rules, state, sender, standing)
+        voter.on_indirect_leader(rules, state, peer_state)
+        leader.on_rival_leader(rules, state, sender, peer_state)
         state.do(*doubt)
-        pool_config.tell_newer(state, sender, standing)
+        pool_config.tell_newer(state, sender, peer_state)
     dispatch_message(rules, state, sender, message)
 
 
@@ -434,7 +434,7 @@ def watch_for_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
     """A leader renews the lock within a lease, an older copy of it, too; only a holder need not. So
     what shows no leader for two leases while one is heard is another directory.
     """
-    before = state.peer(LOCK).standing
+    before = state.peer(LOCK).peer_state
     if (lock.leader and lock.term >= state.term) or (before and before.lock != lock.lock):
         state.lock_idle_since, state.lock_is_copy = None, False
     elif rules.hold or state.leading or not leader_lives(state, state.now):
@@ -449,43 +449,45 @@ def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
     """False if the message claims a term that only another member may take."""
     match message:
         case Alive(term) | VoteRequest(term) | Leader(term):
-            return term > 0 and term % TERM_STRIDE == rules.seat(sender)
+            return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)
         case _:
             return True
 
 
-def heard(view: PeerView, now: Millis, standing: PeerState | None = None) -> PeerView:
-    """Mark the peer as alive and compatible. Its last `standing` is valid until the next one."""
+def heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
+    """Mark the peer as alive and compatible. Its last `peer_state` is valid until the next one."""
     view = replace(
         view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""
     )
-    if standing is None:
+    if peer_state is None:
         return view
-    was_new = view.was_new or (standing.never_saw_leader and standing.role is Role.PASSIVE)
-    return replace(view, standing=standing, copy_reported_at=now, was_new=was_new)
+    was_new = view.was_new or (peer_state.never_saw_leader and peer_state.role is Role.PASSIVE)
+    return replace(view, peer_state=peer_state, copy_reported_at=now, was_new=was_new)
 
 
-def after_restart(standing: PeerState) -> PeerState:
+def after_restart(peer_state: PeerState) -> PeerState:
     """A restarted peer leads and runs nothing until it says so. Data on its disk still holds."""
-    return replace(standing, role=Role.PRE, leader=None, hears=(), controllee=Controllee())
+    return replace(peer_state, role=Role.PRE, leader=None, hears=(), controllee=Controllee())
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
     """A Vote also reports the voter's copy of the state, and its state mark."""
-    standing = view.standing
-    if type(message) is not Vote or standing is None:
+    peer_state = view.peer_state
+    if type(message) is not Vote or peer_state is None:
         return view
     if message.mark is not None:
-        standing = replace(standing, mark=message.mark)
+        peer_state = replace(peer_state, mark=message.mark)
     if message.replica is None:
-        return replace(view, standing=standing)
-    return replace(view, standing=replace(standing, replica=message.replica), copy_reported_at=now)
+        return replace(view, peer_state=peer_state)
+    return replace(
+        view, peer_state=replace(peer_state, replica=message.replica), copy_reported_at=now
+    )
 
 
 def peer_state_in(message: Message) -> PeerState | None:
     match message:
-        case Report(standing):
-            return standing
+        case Report(peer_state):
+            return peer_state
         case (
             Alive()
             | AliveAck()
@@ -495,7 +497,7 @@ def peer_state_in(message: Message) -> PeerState | None:
             | AskState()
             | StateReply()
         ):
-            return message.standing
+            return message.peer_state
         case _:
             return None
 
@@ -598,7 +600,7 @@ def report(rules: Rules, state: Draft) -> None:
     if state.role is Role.LEADER or state.now < state.report_due:
         return
     acked = state.leader if state.now - state.heard_at < rules.report_ms else None
-    word = Report(standing_of(rules, state, state.now))
+    word = Report(peer_state_of(rules, state, state.now))
     state.send([peer for peer in rules.peers if peer != acked], word)
     state.report_due = Millis(state.now + report_length(rules, state))
 
@@ -638,10 +640,10 @@ def listens_until(rules: Rules, state: State) -> Millis:
     heard_of_one = state.term != NO_TERM or state.leader is not None or state.told_at > LONG_AGO
     if heard_of_one or not state.peers:
         return state.patience_until
-    heard_all = all(peer.standing for peer in state.peers)
+    heard_all = all(peer.peer_state for peer in state.peers)
     if rules.holds and heard_all:
         return state.started_at
-    lock = state.peer(LOCK).standing if rules.uses_lock and heard_all else None
+    lock = state.peer(LOCK).peer_state if rules.uses_lock and heard_all else None
     if all(peer.was_new for peer in state.peers) or (lock and lock.leader is None):
         return min(state.patience_until, Millis(state.started_at + rules.greet_ms))
     return state.patience_until

@@ -125,7 +125,7 @@ class Hello:
 class Report:
     """A sign of life from members that do not lead, or an answer that needs no other message."""
 
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
@@ -136,12 +136,12 @@ class Alive:
     sent_at: Millis
     lease_ms: Millis  # The leader's own lease: voters promise this one.
     secret_hash: str
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
 class AliveAck:
-    """Answers the Alive sent at `sent_at`. Counts only if `standing` names (term, leader).
+    """Answers the Alive sent at `sent_at`. Counts only if `peer_state` names (term, leader).
 
     `lease_ms`: the promised lease since then, as far as our disk knows; 0 = no promise.
     """
@@ -149,7 +149,7 @@ class AliveAck:
     term: Term
     sent_at: Millis
     lease_ms: Millis
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
@@ -168,14 +168,14 @@ class PreVote:
     round: Millis  # Identifies the question; sent back in the answer.
     silent: Leadership | None
     proof: DeathProof | None
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
 class PreVoteReply:
     round: Millis
     refusal: VoteDenial | None  # None = granted.
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
@@ -210,7 +210,7 @@ class Refused:
 
     term: Term
     refusal: VoteDenial
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
@@ -245,13 +245,13 @@ class AskState:
     """The sender needs the receiver's state as it is after this message (drain.py)."""
 
     round: Millis  # Identifies the question; sent back in the answer.
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct
 class StateReply:
     round: Millis
-    standing: PeerState
+    peer_state: PeerState
 
 
 @frozen_struct

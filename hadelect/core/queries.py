@@ -77,7 +77,7 @@ def led_term(state: State) -> Term:
 
 def last_led(state: State) -> Term:
     """Return the highest term that anybody led, according to us and every peer that we heard."""
-    terms = [peer.standing.led for peer in state.peers if peer.standing]
+    terms = [peer.peer_state.led for peer in state.peers if peer.peer_state]
     return max(led_term(state), *(term for term in terms if credible(state, term)), NO_TERM)
 
 
@@ -107,12 +107,12 @@ def term_known_to(copy: Replica | None) -> Term:
 
 
 def with_doubt(
-    state: State, view: PeerView, standing: PeerState
+    state: State, view: PeerView, peer_state: PeerState
 ) -> tuple[PeerView, tuple[Emit, ...]]:
     """Log a peer's impossible term: the same one once, others at most every QUIET_MS."""
-    if credible(state, standing.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
+    if credible(state, peer_state.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
         return view, ()
-    event = logged(Kind.TERM_NOT_BELIEVED, peer=view.name, term=standing.known_term)
+    event = logged(Kind.TERM_NOT_BELIEVED, peer=view.name, term=peer_state.known_term)
     if view.logged_refusal == (words := str(event)):
         return view, ()
     warning = Emit(state.role, state.term, event, warning=True)
@@ -271,8 +271,8 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
 
 def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """In PRE, a scheduler of the old mode may be left there."""
-    standing = peer.standing
-    ready = standing is not None and standing.role is not Role.PRE and not standing.other_mode
+    peer_state = peer.peer_state
+    ready = peer_state is not None and peer_state.role is not Role.PRE and not peer_state.other_mode
     return ready and reaches(rules, peer, now)
 
 
@@ -323,7 +323,7 @@ def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
     """A peer's copy, with its present age."""
     leads = state.leader == peer.name
     since = now - peer.copy_reported_at
-    lease_ms = peer.standing.longest_lease_ms if peer.standing and not peer.gone else 0
+    lease_ms = peer.peer_state.longest_lease_ms if peer.peer_state and not peer.gone else 0
     fresh = 2 * since < lease_ms  # It reports at least four times in a lease.
     return aged(state, reported_copy(peer), since, leads=leads, fresh=fresh)
 
@@ -339,7 +339,7 @@ def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replic
 
 
 def reported_copy(peer: PeerView) -> Replica | None:
-    return peer.standing.replica if peer.standing else None
+    return peer.peer_state.replica if peer.peer_state else None
 
 
 def aged(
@@ -366,7 +366,7 @@ def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """Whether we had a message from this peer within one lease: the longer one of ours and its own,
     because a peer sends as often as its own lease requires.
     """
-    theirs = peer.standing.longest_lease_ms if peer.standing else 0
+    theirs = peer.peer_state.longest_lease_ms if peer.peer_state else 0
     silence = now - peer.heard_at
     return not (peer.gone or peer.refused_because) and silence < max(rules.lease_ms, theirs)
 
@@ -405,11 +405,11 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
     reaches. Without a record, it counts every peer that it ever learned from.
     """
     terms = (
-        peer.standing.known_term
+        peer.peer_state.known_term
         for peer in state.peers
-        if peer.standing and (state.started_without_record or reaches(rules, peer, now))
+        if peer.peer_state and (state.started_without_record or reaches(rules, peer, now))
     )
-    return next_term(believed(state, known_term(state), *terms), rules.seat(rules.me))
+    return next_term(believed(state, known_term(state), *terms), rules.term_offset(rules.me))
 
 
 def is_vote_embargoed(rules: Rules, state: State, now: Millis) -> bool:
@@ -507,7 +507,7 @@ def lock_trouble(rules: Rules, state: State) -> str:
             f" that is gone for good, `systemctl restart {HAD_UNIT}`"
         )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
-    if lock.standing and hears_leader and lock.standing.term < state.term:
+    if lock.peer_state and hears_leader and lock.peer_state.term < state.term:
         return f"HAD_LOCK_FILE does not show that {state.leader} leads: is it the shared one?"
     return ""
 
@@ -520,7 +520,7 @@ def lacks_state(rules: Rules, state: State) -> str:
 def lock_of_leader(rules: Rules, state: State) -> str:
     """Which lock the leader uses, as far as this member knows."""
     source = LOCK if state.leader == rules.me else state.leader
-    return next((p.standing.lock for p in state.peers if p.name == source and p.standing), "")
+    return next((p.peer_state.lock for p in state.peers if p.name == source and p.peer_state), "")
 
 
 def drained(why: str) -> Reason:
@@ -589,7 +589,7 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     if rules.counts_votes:
         if not (rules.elects_itself and state.record.started_without_record):
             return ""
-        heard = [rules.me, *(peer.name for peer in state.peers if peer.standing)]
+        heard = [rules.me, *(peer.name for peer in state.peers if peer.peer_state)]
         silent = [name for name in rules.electors if name not in heard]
         if rules.paused:
             return ", ".join(silent) if 2 * len(silent) >= len(rules.electors) else ""
@@ -597,7 +597,7 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     began = now if was_paused(rules, state, now) else state.started_at
     if now >= began + longest_lease(rules, state):
         return ""
-    return ", ".join(p.name for p in state.peers if p.standing is None or p.heard_at < began)
+    return ", ".join(p.name for p in state.peers if p.peer_state is None or p.heard_at < began)
 
 
 def asks_until(rules: Rules, state: State) -> Millis:
@@ -629,25 +629,25 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
     if not state.started_without_record:
         return True
     if not rules.counts_votes:
-        return all(peer.standing for peer in state.peers if reaches(rules, peer, now))
+        return all(peer.peer_state for peer in state.peers if reaches(rules, peer, now))
     voters = [peer for peer in state.peers if peer.name in rules.voters]  # Its file may name more.
-    informed = [p for p in voters if p.standing and credible(state, p.standing.known_term)]
+    informed = [p for p in voters if p.peer_state and credible(state, p.peer_state.known_term)]
     if len(informed) >= len(voters) // 2 + 1:
         return True
     names = [rules.me, *(peer.name for peer in informed)]
     return rules.has_majority(names) and all(
-        p.standing.never_saw_leader for p in informed if p.standing
+        p.peer_state.never_saw_leader for p in informed if p.peer_state
     )
 
 
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """Whether a peer could lead: reached, fit, not drained or starting, and hears enough others."""
-    standing = peer.standing
-    if standing is None or not reaches(rules, peer, now) or rules.hold:
+    peer_state = peer.peer_state
+    if peer_state is None or not reaches(rules, peer, now) or rules.hold:
         return False
-    if peer.name not in rules.identity.members or standing.role is Role.PRE:
+    if peer.name not in rules.identity.members or peer_state.role is Role.PRE:
         return False
-    return standing.fit and not standing.drained and is_backed(rules, peer.name, standing)
+    return peer_state.fit and not peer_state.drained and is_backed(rules, peer.name, peer_state)
 
 
 def fit_members(rules: Rules, state: State, now: Millis) -> int:
@@ -660,7 +660,7 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
     """How many more members may fail before nobody can lead. Mute voters do not count."""
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
-        waiting = [p.name for p in state.peers if p.standing and p.standing.vote_embargoed]
+        waiting = [p.name for p in state.peers if p.peer_state and p.peer_state.vote_embargoed]
         waiting += [rules.me] if is_vote_embargoed(rules, state, now) else []
         voting = {rules.me, *reached(rules, state, now)}.difference(waiting)
         left = min(left, len(voting.intersection(rules.electorates[0])) - rules.majority)
@@ -673,18 +673,18 @@ def electors_heard(rules: Rules, state: State, now: Millis) -> int:
     return sum([name in there for name in rules.electorates[0]])
 
 
-def is_backed(rules: Rules, name: Name, standing: PeerState) -> bool:
+def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
     """Whether a member hears enough others to be elected. Under embargo it is just started and has
     not yet said which peers it hears, so it counts.
     """
-    if not rules.counts_votes or standing.vote_embargoed:
+    if not rules.counts_votes or peer_state.vote_embargoed:
         return True
-    return rules.has_majority((name, *standing.hears))
+    return rules.has_majority((name, *peer_state.hears))
 
 
 def leads(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """Whether we reach this peer and it says that it leads."""
-    says = peer.standing is not None and peer.standing.role is Role.LEADER
+    says = peer.peer_state is not None and peer.peer_state.role is Role.LEADER
     return says and reaches(rules, peer, now)
 
 
@@ -708,7 +708,7 @@ def own_turn(rules: Rules, state: State) -> Turn:
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
-    says, position = peer.standing, rules.position(peer.name)
+    says, position = peer.peer_state, rules.position(peer.name)
     if says is None:
         return (False, False, position)
     return (says.is_unable, bool(says.unready_because), position)
@@ -731,8 +731,8 @@ def senior_wakes(rules: Rules, state: State, now: Millis) -> bool:
     mine = rules.position(rules.me)
     return now < state.patience_until + longest_lease(rules, state) and any(
         rules.position(peer.name) < mine
-        and peer.standing is not None
-        and peer.standing.vote_embargoed
+        and peer.peer_state is not None
+        and peer.peer_state.vote_embargoed
         for peer in candidates(rules, state, now)
     )
 
@@ -783,12 +783,12 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
             f"the scheduler stays on {rules.me}, because {peer.name} had trouble as leader, too;"
             f" once that is repaired: `{HADELECT} retry {peer.name}`"
             for peer in state.peers
-            if peer.standing and peer.standing.has_made_way
+            if peer.peer_state and peer.peer_state.has_made_way
         ]
     return tuple(faults)
 
 
-def standing_of(rules: Rules, state: State, now: Millis) -> PeerState:
+def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
     """This member's report about itself."""
     unfit = unfit_because(rules, state)
     leads = state.role is Role.LEADER

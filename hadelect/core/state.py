@@ -17,8 +17,8 @@ from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.sentences import not_known
 from hadelect.core.vocabulary import (
     NO_TERM,
+    ActionKind,
     Cause,
-    CommandKind,
     Leadership,
     Millis,
     Name,
@@ -52,7 +52,7 @@ class PeerView:
     name: Name
     heard_at: Millis = LONG_AGO  # Our own clock; LONG_AGO = not since our start.
     gone: bool = False  # It said Goodbye, or its supervisor reported it dead.
-    standing: PeerState | None = None
+    peer_state: PeerState | None = None
     copy_reported_at: Millis = LONG_AGO  # When it last reported its copy of the state.
     was_new: bool = False  # It said since our start that it stands by and never knew a leader.
     version: str = ""
@@ -154,7 +154,7 @@ class LeaderlessHold:
 
 
 @frozen_struct
-class LeaseWish:
+class LeaseProposal:
     """The lease that the file of this member has since its last change, until the pool agrees."""
 
     lease_ms: Millis
@@ -275,7 +275,7 @@ class Hooks:
     running: Run | None = None
     unwanted: bool = False  # The running hook was cancelled: ignore its result.
     waiting: tuple[Run, ...] = ()
-    failed: tuple[CommandKind, int] | None = None  # The last one that failed; for metrics.
+    failed: tuple[ActionKind, int] | None = None  # The last one that failed; for metrics.
     undo: bool = False  # A start began, so HAD_POST_STOP is due.
     announced: Name | None = None  # The last leader that HAD_ON_LEADER_CHANGE was told of.
     farewell: Name | None = None  # The last leader that resigned, if that was planned.
@@ -337,7 +337,7 @@ class State(Frozen):
     lock_is_copy: bool = False  # That has lasted for too long.
     was_double: bool = False  # A peer has refused this process for another one of its name.
     may_be_clone: bool = False  # So it has declined a configuration by which it needs no votes.
-    lease_wish: LeaseWish | None = None
+    lease_proposal: LeaseProposal | None = None
     leaderless: LeaderlessHold | None = None
     known: tuple[KnownLeadership, ...] = ()  # The newest leaderships that we heard of, newest last.
     released: tuple[Leadership, ...] = ()  # Proven over: their messages do not count any more.
@@ -352,7 +352,7 @@ class State(Frozen):
     controllee: Controllee = Controllee()
     hooks: Hooks = Hooks()
     check: Check = Check()
-    errand_serial: int = 0  # Numbers the commands of this run.
+    action_serial: int = 0  # Numbers the commands of this run.
     restart_at: Millis | None = None
     exits: tuple[Millis, ...] = ()  # When the scheduler ended by itself within the window.
     replica: Replica | None = None  # Our own copy of the state; None = nothing is replicated.
@@ -429,5 +429,5 @@ class Draft(State, frozen=False):
         self.peers = tuple([view if peer.name == view.name else peer for peer in self.peers])
 
     def next_run_id(self) -> int:
-        self.errand_serial += 1
-        return self.errand_serial
+        self.action_serial += 1
+        return self.action_serial

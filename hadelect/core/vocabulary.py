@@ -28,11 +28,12 @@ FORCE_LEAP = 2**20  # `member force` skips 16,384 leaderships: the survivor may 
 # Names of messages, events and effects in flight records and metrics, where they differ from the
 # class. Users and older releases read them: if you rename a class, add a row.
 _PUBLIC_NAMES = {
+    "ActionFinished": "Ran",
     "ChangeTerm": "Retitle",
-    "CommandFinished": "Ran",
     "DeathNotice": "Released",
     "EndLeadership": "Stop",
     "EndRun": "End",
+    "LeaseProposal": "LeaseWish",
     "OpenTerm": "Mark",
     "OrphanStillRunning": "LeftoverStuck",
     "ReplicationLogged": "ReplicationSaid",
@@ -93,7 +94,7 @@ class Cause(Enum):
 PLANNED = (Cause.HANDOVER, Cause.PRIMARY, Cause.SHUTDOWN)
 
 
-class CommandKind(Enum):
+class ActionKind(Enum):
     """Work that takes time outside the core: an administrator's command (the value says which), or
     a request to the replication daemon.
     """
@@ -111,7 +112,7 @@ class CommandKind(Enum):
 
 
 # Requests to the replication daemon, not commands.
-OF_STATE = (CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE, CommandKind.COMPARE_STATE)
+OF_STATE = (ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE, ActionKind.COMPARE_STATE)
 
 
 class Outcome(Enum):
@@ -188,7 +189,9 @@ class PoolSettings:
 
     members: tuple[Name, ...]
     witnesses: tuple[Name, ...]
-    seats: tuple[int, ...]  # One for each of `voters`: kept for life, so that terms stay unique.
+    term_offsets: tuple[
+        int, ...
+    ]  # One for each of `voters`: kept for life, so that terms stay unique.
     lease_ms: Millis
     hold: Hold | None = None
     machines: Machines = ()
@@ -238,7 +241,7 @@ class Rules:
     restart_limit: int = 3
     restart_window_ms: Millis = Millis(300_000)
     unfit_cooldown_ms: Millis = Millis(360_000)
-    errands: tuple[CommandKind, ...] = ()  # Those with a configured command.
+    actions: tuple[ActionKind, ...] = ()  # Those with a configured command.
     check_interval_ms: Millis = Millis(10_000)
     check_failures: int = 3  # In a row.
     check_digest: str = ""  # Of the probe's command: shows whether it changed.
@@ -258,7 +261,7 @@ class Rules:
     # From the agreed configuration; empty = as in `identity`.
     # A majority of each must agree: two during a change.
     lists: tuple[tuple[Name, ...], ...] = ()
-    seats: tuple[int, ...] = ()  # One for each of `voters`.
+    term_offsets: tuple[int, ...] = ()  # One for each of `voters`.
     guests: tuple[Name, ...] = ()  # They are being added: we talk to them, they do not count yet.
     hold: Hold | None = None
     machines: Machines = ()
@@ -376,12 +379,12 @@ class Rules:
         """The place in the voters' list: the lower, the more senior. Others come last."""
         return self.voters.index(name) if name in self.voters else len(self.voters)
 
-    def seat(self, name: Name) -> int:
+    def term_offset(self, name: Name) -> int:
         """The remainder by TERM_STRIDE of all terms that this member may lead; -1 = none."""
         if name not in self.voters:
             return -1
         place = self.voters.index(name)
-        return self.seats[place] if self.seats else place
+        return self.term_offsets[place] if self.term_offsets else place
 
     def priority(self, name: Name) -> int | None:
         """HTCondor's HadSelfID: N-1 for the first entry; None for a witness."""
@@ -406,8 +409,8 @@ def promise_length(lease_ms: Millis) -> Millis:
     return Millis(lease_ms + max(20, -(-lease_ms // 100)))
 
 
-def next_term(above: Term, seat: int) -> Term:
+def next_term(above: Term, term_offset: int) -> Term:
     """The lowest term above `above` that only the member with this seat may take."""
     block = above // TERM_STRIDE
-    candidate = block * TERM_STRIDE + seat
+    candidate = block * TERM_STRIDE + term_offset
     return Term(candidate if candidate > above else candidate + TERM_STRIDE)

@@ -70,11 +70,11 @@ class SupervisorPort(Protocol):
     def change_term(self, effect: effects.ChangeTerm) -> None: ...
     def end(self, effect: effects.EndRun) -> None: ...
     @property
-    def errands(self) -> "ErrandPort": ...
+    def actions(self) -> "ActionPort": ...
 
 
-class ErrandPort(Protocol):
-    """Runs commands, or asks the replication daemon; answers with CommandFinished."""
+class ActionPort(Protocol):
+    """Runs commands, or asks the replication daemon; answers with ActionFinished."""
 
     def run(self, effect: effects.Run) -> None: ...
     def cancel(self, effect: effects.Cancel) -> None: ...
@@ -113,8 +113,8 @@ class World:
     store: StorePort
     supervisor: SupervisorPort
     observers: Sequence[Observer] = ()
-    replication: ErrandPort | None = None
-    errands: ErrandPort | None = None  # If it is there, it stands in front of the supervisor's.
+    replication: ActionPort | None = None
+    actions: ActionPort | None = None  # If it is there, it stands in front of the supervisor's.
 
 
 @dataclasses.dataclass(slots=True)
@@ -154,7 +154,7 @@ class Driver:
         self._reloader = ""  # The operator who asked for the reload that is being reported.
         self._unwritten: list[tuple[effects.Emit, str]] = []
         self._next_command = 1
-        self._wishes: list[tuple[Callable[[State], bool], asyncio.Future[State]]] = []
+        self._waiters: list[tuple[Callable[[State], bool], asyncio.Future[State]]] = []
         self.ended: asyncio.Future[int] = self._loop.create_future()
 
     @property
@@ -214,11 +214,11 @@ class Driver:
             return self.state
         found: asyncio.Future[State] = self._loop.create_future()
         wish = (holds, found)
-        self._wishes.append(wish)
+        self._waiters.append(wish)
         try:
             return await found
         finally:
-            self._wishes.remove(wish)
+            self._waiters.remove(wish)
 
     def shut_down(self, because: str) -> None:
         self.hear(Shutdown(because))
@@ -256,7 +256,7 @@ class Driver:
         carry_out(decision.effects, self)
         for observer in observers:
             observer.stepped(before, decision.state)
-        for holds, found in self._wishes:
+        for holds, found in self._waiters:
             if not found.done() and holds(decision.state):
                 found.set_result(decision.state)
 
@@ -342,14 +342,14 @@ class Driver:
     def end_tree(self, effect: effects.EndRun) -> None:
         self._world.supervisor.end(effect)
 
-    def run_errand(self, effect: effects.Run) -> None:
+    def run_action(self, effect: effects.Run) -> None:
         world = self._world
-        beside = world.replication if effect.errand in OF_STATE else None
-        (beside or world.errands or world.supervisor.errands).run(effect)
+        beside = world.replication if effect.action in OF_STATE else None
+        (beside or world.actions or world.supervisor.actions).run(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
-        errands = self._world.errands or self._world.supervisor.errands
-        errands.cancel(effect)  # Only the one that runs this command reacts.
+        actions = self._world.actions or self._world.supervisor.actions
+        actions.cancel(effect)  # Only the one that runs this command reacts.
         if self._world.replication is not None:
             self._world.replication.cancel(effect)
 

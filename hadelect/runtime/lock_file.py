@@ -32,9 +32,9 @@ from hadelect.core.effects import Record
 from hadelect.core.election.lock import (
     MARKS,
     Answers,
-    Claim,
     FindClaim,
     Lock,
+    LockState,
     Read,
     Remember,
     Rename,
@@ -64,35 +64,37 @@ class LockError(OSError):
     """The lock cannot be used; the text says why and names the remedy."""
 
 
-def name_of(claim: Claim) -> str:
+def name_of(claim: LockState) -> str:
     holder = FREE if claim.holder is None else quote(claim.holder, safe="")
     term, number = claim.config
     lasts = f"term-{claim.term}_lease-{claim.lease_ms}"
     return f"lock-{claim.number}_{lasts}_list-{term}.{number}_{holder}"
 
 
-def claim_in(name: str) -> Claim | None:
+def claim_in(name: str) -> LockState | None:
     """None: this is the name of another file."""
     found = NAME.fullmatch(name)
     if found is None:
         return None
     number, term, lease_ms, config_term, config_number = map(int, found.groups()[:5])
     holder = None if found[6] == FREE else Name(unquote(found[6]))
-    return Claim(number, holder, Term(term), Millis(lease_ms), (Term(config_term), config_number))
+    return LockState(
+        number, holder, Term(term), Millis(lease_ms), (Term(config_term), config_number)
+    )
 
 
-def mark_name_of(claim: Claim) -> str:
+def mark_name_of(claim: LockState) -> str:
     mark = claim.mark
     return f"mark-{mark.term}.{mark.number}_by-{claim.marked_by}_{mark.state_id}"
 
 
-def marks_in(names: list[str]) -> list[Claim]:
+def marks_in(names: list[str]) -> list[LockState]:
     """Return what the files with a state mark say, the oldest first. There is usually one file."""
     found = sorted(
         (int(it[1]), int(it[2]), int(it[3]), it[4]) for it in map(MARK.fullmatch, names) if it
     )
     return [
-        Claim(0, mark=StateMark(Term(term), number, state_id), marked_by=Term(by))
+        LockState(0, mark=StateMark(Term(term), number, state_id), marked_by=Term(by))
         for term, number, by, state_id in found
     ]
 
@@ -140,7 +142,7 @@ class LockDirectory:
         new.mkdir()
         try:
             (new / f"id-{secrets.token_hex(8)}").write_text(f"{why}\n", errors="backslashreplace")
-            (new / name_of(Claim(1))).touch()
+            (new / name_of(LockState(1))).touch()
             new.rename(self.path)
         except OSError as error:
             if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
@@ -244,7 +246,7 @@ class LockFiles:
             return f"the scheduler's state cannot be read ({error}): mount its file system"
         return ""
 
-    def _look(self) -> Claim:
+    def _look(self) -> LockState:
         for _ in range(TRIES):
             names = self._lock.names()
             if claims := sorted(filter(None, map(claim_in, names)), key=lambda one: one.number):
@@ -252,7 +254,7 @@ class LockFiles:
                 self._roll_call.end()
                 for older in claims[:-1]:  # A backup was copied over it.
                     (self.directory / name_of(older)).unlink(missing_ok=True)
-                *older_marks, marked = marks_in(names) or [Claim(0)]
+                *older_marks, marked = marks_in(names) or [LockState(0)]
                 for older in older_marks:  # Two members have tried to take the lock at once.
                     (self.directory / mark_name_of(older)).unlink(missing_ok=True)
                 return replace(claims[-1], lock=lock, mark=marked.mark, marked_by=marked.marked_by)
@@ -308,7 +310,7 @@ class LockFiles:
                 why = f"{self.directory} takes no writes ({error.strerror})"
                 raise LockError(f"{why}: mount it writable for this user") from error
 
-    def _rename(self, old: Claim, new: Claim) -> bool:
+    def _rename(self, old: LockState, new: LockState) -> bool:
         has_new_mark = mark_name_of(old) != mark_name_of(new)
         try:
             if has_new_mark:
@@ -320,7 +322,7 @@ class LockFiles:
             self._sync()
         return True
 
-    def _store_mark(self, old: Claim, new: Claim) -> None:
+    def _store_mark(self, old: LockState, new: LockState) -> None:
         """Rename the mark's file, which needs no room. Raises FileNotFoundError if `old` is stale.
 
         The first file is made here. Without room for it, every holder of the lock counts as having

@@ -24,7 +24,7 @@ from hadelect.config.model import Config
 from hadelect.config.schema import Change
 from hadelect.core import member
 from hadelect.core.effects import Emit
-from hadelect.core.events import CommandFinished, Event, MakeWay, Reloaded
+from hadelect.core.events import ActionFinished, Event, MakeWay, Reloaded
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee, Hello, Message
 from hadelect.core.queries import reaches, role_to_tell
@@ -208,8 +208,8 @@ class Member:
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
 
     def hear(self, event: Event) -> None:
-        errands = self._service.errands if self._service else None
-        if not (errands and isinstance(event, CommandFinished) and errands.takes(event)):
+        actions = self._service.actions if self._service else None
+        if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
             self.driver.hear(event)
 
     def _new_service_watch(self) -> ServiceWatch | None:
@@ -277,8 +277,8 @@ class Member:
         watching = tuple(
             one for one in (*some, self._address, self._drill, self._service) if one is not None
         )
-        errands = self._service.attach(supervisor) if self._service else None
-        world = World(self, self.datagrams, store, supervisor, watching, beside, errands)
+        actions = self._service.attach(supervisor) if self._service else None
+        world = World(self, self.datagrams, store, supervisor, watching, beside, actions)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
         self._activator.tell_core()

@@ -14,8 +14,8 @@ from hadelect.core.effects import Record
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import (
+    ActionKind,
     Arbitration,
-    CommandKind,
     Identity,
     Millis,
     Name,
@@ -174,7 +174,7 @@ def rules_of(
         restart_limit=config.restart_limit,
         restart_window_ms=millis(config.restart_window),
         unfit_cooldown_ms=millis(config.unfit_cooldown),
-        errands=errands_of(config),
+        actions=actions_of(config),
         check_interval_ms=millis(config.check.interval),
         check_failures=config.check.failures,
         check_digest=check_digest(config),
@@ -185,15 +185,15 @@ def rules_of(
     return with_short_waits(rules)
 
 
-def errands_of(config: Config) -> tuple[CommandKind, ...]:
-    """The steps of a scheduler's module are run as parts of these hooks (service/errands.py)."""
-    kinds = [CommandKind(key) for key, _ in config.errands]
+def actions_of(config: Config) -> tuple[ActionKind, ...]:
+    """The steps of a scheduler's module are run as parts of these hooks (service/actions.py)."""
+    kinds = [ActionKind(key) for key, _ in config.actions]
     if config.scheduler and not config.witness:
         kinds += [
-            CommandKind.PRE_START,
-            CommandKind.PRE_STOP,
-            CommandKind.POST_STOP,
-            CommandKind.CHECK,
+            ActionKind.PRE_START,
+            ActionKind.PRE_STOP,
+            ActionKind.POST_STOP,
+            ActionKind.CHECK,
         ]
     return tuple(dict.fromkeys(kinds))
 
@@ -203,7 +203,7 @@ _SALT = secrets.token_bytes(16)  # Per process: a recorded digest does not help 
 
 def check_digest(config: Config) -> str:
     """Tells whether two probes are the same command, without the text, which may hold a secret."""
-    argv = [spec.argv for key, spec in config.errands if key == CommandKind.CHECK.value]
+    argv = [spec.argv for key, spec in config.actions if key == ActionKind.CHECK.value]
     text = repr(argv).encode("utf-8", "backslashreplace")
     return hashlib.sha256(_SALT + text).hexdigest()[:12]
 

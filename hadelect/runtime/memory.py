@@ -152,7 +152,7 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
     return {
         "term": config.term,
         "number": config.number,
-        "seats": now.seats,
+        "seats": now.term_offsets,
         "lease_ms": now.lease_ms,
         "hold": now.hold and as_stored(now.hold),
         **_machines(now),
@@ -160,7 +160,7 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
         and {
             "members": [places.get(name, name) for name in before.members],
             "witnesses": [places.get(name, name) for name in before.witnesses],
-            "seats": before.seats,
+            "seats": before.term_offsets,
             "lease_ms": before.lease_ms,
             "hold": before.hold and as_stored(before.hold),
             **_machines(before),
@@ -197,14 +197,16 @@ def _hold(body: dict[str, Any]) -> Hold:
 def _settings(
     body: dict[str, Any], members: tuple[Name, ...], witnesses: tuple[Name, ...]
 ) -> PoolSettings:
-    seats, lease_ms = body["seats"], body["lease_ms"]
-    if not isinstance(lease_ms, int) or len(set(seats)) != len(members + witnesses):
-        raise ValueError(f"the agreed configuration has the lease {lease_ms!r} and seats {seats!r}")
+    term_offsets, lease_ms = body["seats"], body["lease_ms"]
+    if not isinstance(lease_ms, int) or len(set(term_offsets)) != len(members + witnesses):
+        raise ValueError(
+            f"the agreed configuration has the lease {lease_ms!r} and seats {term_offsets!r}"
+        )
     hold = None if body["hold"] is None else _hold(body["hold"])
     if hold is not None and hold.holder not in members:
         raise ValueError(f"the pool is held by {hold.holder}, which is no member")
     voters = dict(enumerate(members + witnesses))
     machines = tuple([(voters[place], str(one)) for place, one in body.get("machines", ())])
     return PoolSettings(
-        members, witnesses, tuple(map(int, seats)), Millis(lease_ms), hold, machines
+        members, witnesses, tuple(map(int, term_offsets)), Millis(lease_ms), hold, machines
     )

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from hadelect.config.errors import printable
-from hadelect.config.model import Address, Config, ErrandSpec
+from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
@@ -123,7 +123,7 @@ def why_not(config: Config, leader: str) -> str:
     return program_of(config.controllee).warm_up_lacks(config.me, config.members)
 
 
-def _answer_of(command: ErrandSpec, config: Config, leader: str) -> str:
+def _answer_of(command: ActionSpec, config: Config, leader: str) -> str:
     """Exit 0 = ready; else the last line that the command prints says why not."""
     about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
     try:

@@ -26,7 +26,7 @@ from google.protobuf.message import DecodeError
 from hadelect.config.model import Config
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     Event,
     Received,
     ReplicaChanged,
@@ -40,7 +40,7 @@ from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import CommandKind, Millis, Name, Outcome, Rules
+from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.net.redial import backoff, redial
@@ -110,10 +110,10 @@ class ReplicationClient(Observer):
         if self._outbox is not None:
             self._tell(self._deps.look())
             self._say(self._request_for(effect))
-        if effect.errand is CommandKind.FLUSH_STATE:
+        if effect.action is ActionKind.FLUSH_STATE:
             seconds = self._deps.flush_seconds
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
-        if effect.errand is CommandKind.COMPARE_STATE:
+        if effect.action is ActionKind.COMPARE_STATE:
             self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, self._uncompared, effect.id)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
@@ -138,7 +138,7 @@ class ReplicationClient(Observer):
             self._deps.stand_in.follow(needed=needed, answers=self._answers)
         if needed and planned_stop.lacks_majority(self._deps.rules(), state):
             for run in [*self._asked.values()]:
-                if run.errand is CommandKind.COMPARE_STATE:
+                if run.action is ActionKind.COMPARE_STATE:
                     self._end(run.id, Outcome.UNKNOWN, "the lease is running out")
 
     def _tell(self, state: State) -> None:
@@ -154,7 +154,7 @@ class ReplicationClient(Observer):
     def _all_daemons(self) -> pb.Daemons:
         rules = self._deps.rules()
         daemons = [
-            pb.Daemon(member=name, seat=rules.seat(name), address=self._address(name))
+            pb.Daemon(member=name, seat=rules.term_offset(name), address=self._address(name))
             for name in rules.identity.members
         ]
         return pb.Daemons(daemons=daemons)
@@ -167,12 +167,12 @@ class ReplicationClient(Observer):
     # --- commands ------------------------------------------------------------------------------
 
     def _request_for(self, run: Run) -> pb.FromHad:
-        if run.errand is CommandKind.FLUSH_STATE:
+        if run.action is ActionKind.FLUSH_STATE:
             patience = planned_stop.patience_ms(self._deps.rules(), self._deps.look())
             to = run.new or ""
             flush = pb.Flush(id=run.id, term=run.term, successor=to, patience_ms=patience)
             return self._envelope(flush=flush)
-        if run.errand is CommandKind.COMPARE_STATE:
+        if run.action is ActionKind.COMPARE_STATE:
             return self._envelope(compare=pb.Compare(id=run.id))
         asked = prepare(self._deps.rules(), self._deps.look(), run)
         known = put_version(asked.known)
@@ -208,7 +208,7 @@ class ReplicationClient(Observer):
 
     def _end(self, number: int, outcome: Outcome, because: str) -> None:
         if self._pop_request(number) is not None:
-            self._hear(CommandFinished(number, outcome, because))
+            self._hear(ActionFinished(number, outcome, because))
 
     def _pop_request(self, number: int) -> Run | None:
         limit = self._limits.pop(number, None)

@@ -11,17 +11,17 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from hadelect.config.errors import printable
-from hadelect.config.model import Config, ControlleeSpec, ErrandSpec
+from hadelect.config.model import ActionSpec, Config, ControlleeSpec
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     Event,
     OrphanStillRunning,
     SupervisorReady,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import PLANNED, CommandKind, ControlleeState, Outcome, Term
+from hadelect.core.vocabulary import PLANNED, ActionKind, ControlleeState, Outcome, Term
 from hadelect.runtime.telemetry.log import OnOutput, OutputReader, readers
 from hadelect.schedulers.table import default_environment, with_built_in_probe
 from hadelect.supervisor import packets
@@ -256,7 +256,7 @@ class AckTracker:
 
 # --- The administrator's commands (hooks, probe, fence command), run by the supervisor ---
 #
-# 1. This process never forks. The end of a command becomes one CommandFinished.
+# 1. This process never forks. The end of a command becomes one ActionFinished.
 # 2. Unknown does not count as failed. A command is unknown if it could not be run, if somebody else
 #    killed it, if its time ran out while this machine slept, or if the supervisor does not report
 #    it.
@@ -272,7 +272,7 @@ READ_FIRST_SECONDS = 0.1  # This process may be the one that was asleep.
 UNKNOWN_EXITS = (3, 126, 127)
 
 
-class Errands:
+class Actions:
     def __init__(
         self,
         send: Callable[[Body], None],
@@ -282,7 +282,7 @@ class Errands:
         self._send = send
         self._on_event = on_event
         self._on_output = on_output
-        self._specs: dict[CommandKind, ErrandSpec] = {}
+        self._specs: dict[ActionKind, ActionSpec] = {}
         self._environment: dict[str, str] = {}  # For all commands.
         self._of_probe: list[list[str]] = []
         self._user: Body | None = None  # Runs the probe.
@@ -303,22 +303,22 @@ class Errands:
 
     def adjust(self, config: Config) -> None:
         """Apply a reload. Running commands end as they began."""
-        errands = with_built_in_probe(config).errands
-        self._specs = {CommandKind(name): spec for name, spec in errands}
+        actions = with_built_in_probe(config).actions
+        self._specs = {ActionKind(name): spec for name, spec in actions}
 
     def probe_as(self, program: Body) -> None:
         """A start runs this program: the probe gets its environment and user."""
         self._of_probe, self._user = program["environment"], program["user"]  # type: ignore[assignment]
 
     def run(self, effect: Run) -> None:
-        spec = self._specs.get(effect.errand)
+        spec = self._specs.get(effect.action)
         if self._is_lost:
-            self._arm(effect, 0, lambda errand: self._over(errand, "the supervisor is gone"))
+            self._arm(effect, 0, lambda action: self._over(action, "the supervisor is gone"))
             return
         if spec is None:
             self._arm(effect, 0, self._nothing_to_do)
             return
-        probe = effect.errand is CommandKind.CHECK
+        probe = effect.action is ActionKind.CHECK
         of_probe = [*self._of_probe, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
         environment = [*of_probe, *self._environment_for(effect)]
         body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
@@ -332,29 +332,29 @@ class Errands:
 
     def hear(self, body: Body) -> None:
         """Handle the supervisor's report that a command has ended. Raises JunkError."""
-        errand, because = number(body, "id"), prose(body, "because")
-        if errand not in self._running:
+        action, because = number(body, "id"), prose(body, "because")
+        if action not in self._running:
             return
-        run, timer = self._running.pop(errand)
+        run, timer = self._running.pop(action)
         timer.cancel()
-        name = self._specs[run.errand].name if run.errand in self._specs else run.errand.value
+        name = self._specs[run.action].name if run.action in self._specs else run.action.value
         for line in prose(body, "output").splitlines():
             self._on_output(name, line)
         self._on_event(
-            CommandFinished(errand, outcome_of(text(body, "end"), number(body, "number")), because)
+            ActionFinished(action, outcome_of(text(body, "end"), number(body, "number")), because)
         )
 
     def lose(self) -> None:
         """The supervisor is gone, and with it every command that it ran."""
         self._is_lost = True
-        for errand in tuple(self._running):
-            self._over(errand, "the supervisor is gone")
+        for action in tuple(self._running):
+            self._over(action, "the supervisor is gone")
 
     def _environment_for(self, run: Run) -> list[list[str]]:
         variables = {
             **self._environment,
             "HADELECT_TERM": str(run.term),
-            "HADELECT_HOOK": run.errand.value,
+            "HADELECT_HOOK": run.action.value,
             "HADELECT_CAUSE": run.cause.value,
             "HADELECT_OLD_LEADER": run.old or "",
             "HADELECT_NEW_LEADER": run.new or "",
@@ -366,20 +366,20 @@ class Errands:
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
         self._running[run.id] = (run, timer)
 
-    def _look_once_more(self, errand: int) -> None:
-        run, _ = self._running[errand]
+    def _look_once_more(self, action: int) -> None:
+        run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
         self._arm(run, READ_FIRST_SECONDS, lambda number: self._over(number, because))
 
-    def _nothing_to_do(self, errand: int) -> None:
+    def _nothing_to_do(self, action: int) -> None:
         """A reload removed the hook while it waited: it must neither veto nor delay a stop."""
-        if self._running.pop(errand, None):
-            self._on_event(CommandFinished(errand, Outcome.DONE, "no command is configured"))
+        if self._running.pop(action, None):
+            self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
 
-    def _over(self, errand: int, because: str) -> None:
-        _, timer = self._running.pop(errand)
+    def _over(self, action: int, because: str) -> None:
+        _, timer = self._running.pop(action)
         timer.cancel()
-        self._on_event(CommandFinished(errand, Outcome.UNKNOWN, because))
+        self._on_event(ActionFinished(action, Outcome.UNKNOWN, because))
 
 
 def outcome_of(end: str, code: int) -> Outcome:
@@ -452,7 +452,7 @@ class SupervisorClient:
         self._outputs: list[OutputReader] = []
         self._was_ended = False  # By our order: then its last words explain nothing.
         self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)  # The last lines of this run.
-        self.errands = Errands(self._send, on_event, on_output)
+        self.actions = Actions(self._send, on_event, on_output)
         self.fence_kind = ""  # namespace, cgroup, subreaper, none (a witness); "" = not ready.
         self.init_pid = 0
         self.prelude: tuple[str, ...] = ()  # The next start runs this command first.
@@ -469,7 +469,7 @@ class SupervisorClient:
         body = configure_body(config)
         self._external = Spec(body).external
         self._send(body)
-        self.errands.configure(config)
+        self.actions.configure(config)
 
     def adjust(self, config: Config, program: Body | None = None) -> None:
         """Apply a reload; the scheduler and running commands go on. The next start runs `program`,
@@ -477,7 +477,7 @@ class SupervisorClient:
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         self._send(adjust_body(config, program))
-        self.errands.adjust(config)
+        self.actions.adjust(config)
         self._program = program or self._program
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
@@ -492,7 +492,7 @@ class SupervisorClient:
         self._acks.forgive()
         self._refusal = ""
         if self._program:
-            self.errands.probe_as(self._program)
+            self.actions.probe_as(self._program)
         self._expect(effect.deadline)
         self.has_exited_cleanly = False
         prelude, self.prelude = {"prelude": list(self.prelude)} if self.prelude else {}, ()
@@ -630,7 +630,7 @@ class SupervisorClient:
     def _lost(self) -> None:
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())
-        self.errands.lose()
+        self.actions.lose()
         if self._ending:
             self._ending.cancel()
         self._kill("the supervisor died")
@@ -672,7 +672,7 @@ class SupervisorClient:
             case "leftover":
                 self._on_event(OrphanStillRunning(prose(body, "because")))
             case "ran":
-                self.errands.hear(body)
+                self.actions.hear(body)
             case "refused":
                 self._hear_refused(body)
             case "warned":
@@ -704,7 +704,7 @@ class SupervisorClient:
         self._outputs += readers(packet.fds, self._hear_output)
         if number(packet.body, "term") in self._titles and self._term:
             note_running(self._fence, self._term)
-            self.errands.probed_pid = pid
+            self.actions.probed_pid = pid
             self._on_event(ControlleeChanged(self._term, _RUNNING, pid=pid, since=since))
 
     def _hear_output(self, stream: str, line: str) -> None:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from hadelect.config.model import Address, CheckSpec, Config, ControlleeSpec, ErrandSpec, PoolView
+from hadelect.config.model import ActionSpec, Address, CheckSpec, Config, ControlleeSpec, PoolView
 from hadelect.core.vocabulary import Rules
 from hadelect.schedulers.recipe import Recipe
 from hadelect.schedulers.service import Service
@@ -87,7 +87,7 @@ class Program:
         """Every module is asked, because a script or another manager may start its program."""
         return {}
 
-    def built_in_probe(self) -> tuple[ErrandSpec, CheckSpec] | None:
+    def built_in_probe(self) -> tuple[ActionSpec, CheckSpec] | None:
         return None
 
     # --- Where is its state? ---

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec, PoolView
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import CommandKind
+from hadelect.core.vocabulary import ActionKind
 from hadelect.schedulers import htcondor, slurm, torque
 from hadelect.schedulers.interface import Advertiser, Findings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
@@ -46,11 +46,11 @@ def default_environment(config: Config) -> dict[str, str]:
 
 def with_built_in_probe(config: Config) -> Config:
     """Add the program's own probe, if it has one, unless <X>_CHECK or HAD_SCHEDULER is set."""
-    key, built_in = CommandKind.CHECK.value, program_of(config.controllee).built_in_probe()
-    if built_in is None or config.scheduler or key in dict(config.errands):
+    key, built_in = ActionKind.CHECK.value, program_of(config.controllee).built_in_probe()
+    if built_in is None or config.scheduler or key in dict(config.actions):
         return config
     probe, check = built_in
-    return replace(config, errands=(*config.errands, (key, probe)), check=check)
+    return replace(config, actions=(*config.actions, (key, probe)), check=check)
 
 
 def advertisers() -> list[Advertiser]:

@@ -32,7 +32,7 @@ CHOSEN = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class InitRequest:
     """What the administrator has asked for."""
 
     scheduler: Recipe
@@ -55,21 +55,21 @@ class Choice:
     lock_file: Path | None = None
 
 
-def choose(wish: Wish) -> Choice:
+def choose(request: InitRequest) -> Choice:
     """The safest mode that these machines allow. Raises SetupError."""
-    for name in (setting.partition("=")[0].strip() for setting in wish.settings):
+    for name in (setting.partition("=")[0].strip() for setting in request.settings):
         if not NAME.fullmatch(name):
             raise SetupError(f"--set {name}: a name has only letters, digits, _ and .")
         if CHOSEN.fullmatch(name):
             raise SetupError(
                 f"--set {name}: init chooses this; use its options, or edit the file later"
             )
-    is_shared, state_because = _sharing(wish)
-    voters = len(wish.members + wish.witnesses)
-    if voters >= 3 and wish.lock_file is None:
+    is_shared, state_because = _sharing(request)
+    voters = len(request.members + request.witnesses)
+    if voters >= 3 and request.lock_file is None:
         because = f"{voters} machines vote, so never two schedulers, also if the network splits"
         return Choice("majority", because, is_shared, state_because)
-    if lock_file := wish.lock_file or (_lock_beside(wish.state[0]) if is_shared else None):
+    if lock_file := request.lock_file or (_lock_beside(request.state[0]) if is_shared else None):
         because = "a lock on the shared file system decides, so never two schedulers"
         return Choice("lock", because, is_shared, state_because, lock_file)
     because = (
@@ -79,28 +79,28 @@ def choose(wish: Wish) -> Choice:
     return Choice("none", because, is_shared, state_because)
 
 
-def _sharing(wish: Wish) -> tuple[bool, str]:
+def _sharing(request: InitRequest) -> tuple[bool, str]:
     """Whether all members see the same state, and what follows from that."""
-    if not wish.state:
+    if not request.state:
         return False, "nothing is replicated; --state PATH would name the scheduler's files"
-    for path in wish.state:
+    for path in request.state:
         if mount := unmounted(path):
             raise SetupError(f"{mount} is not mounted, and {path} belongs there; mount it")
-    kinds = {file_system_of(path) for path in wish.state}
+    kinds = {file_system_of(path) for path in request.state}
     named = ", ".join(sorted(kinds))
-    if wish.state_is:
-        is_shared, why = wish.state_is == "shared", "as you say"
+    if request.state_is:
+        is_shared, why = request.state_is == "shared", "as you say"
     elif kinds <= set(SHARED_FILE_SYSTEMS):
         is_shared, why = True, named
-    elif kinds <= set(LOCAL_FILE_SYSTEMS) and not wish.scheduler.shared_because:
+    elif kinds <= set(LOCAL_FILE_SYSTEMS) and not request.scheduler.shared_because:
         is_shared, why = False, named
     else:
-        doubt = wish.scheduler.shared_because and f", but {wish.scheduler.shared_because}"
+        doubt = request.scheduler.shared_because and f", but {request.scheduler.shared_because}"
         raise SetupError(
             f"the state is on {named}{doubt}: do all members see the same files there?"
             " Say --state-is shared, or --state-is local"
         )
-    paths = " ".join(map(str, wish.state))
+    paths = " ".join(map(str, request.state))
     if is_shared:
         return True, f"{paths} is shared ({why}), so nothing is replicated"
     return False, f"{paths} is on each member's own disk ({why}), so it is replicated"
@@ -110,26 +110,26 @@ def _lock_beside(state: Path) -> Path:
     return (state if state.is_dir() else state.parent) / f"hadelect{SUFFIX}.lock"
 
 
-def text_of(wish: Wish, choice: Choice) -> str:
-    witnesses = ", ".join(entry.name for entry in wish.witnesses)
+def text_of(request: InitRequest, choice: Choice) -> str:
+    witnesses = ", ".join(entry.name for entry in request.witnesses)
     manual = "See `man hadelect.conf`."
     parts = [
         f"# Written by `{HADELECT} init`: the same file on every member. {manual}\n",
         "# Highest priority first. Each port is used for TCP and UDP.",
-        f"HAD_LIST = {', '.join(entry.name for entry in wish.members)}",
+        f"HAD_LIST = {', '.join(entry.name for entry in request.members)}",
         witnesses and f"# These vote and never lead.\nHAD_WITNESS_LIST = {witnesses}",
-        f"HAD_POOL = {pool_name.chosen() or wish.scheduler.pool}",
-        wish.http_port and f"HAD_HTTP_ADDRESS = :{wish.http_port}",
+        f"HAD_POOL = {pool_name.chosen() or request.scheduler.pool}",
+        request.http_port and f"HAD_HTTP_ADDRESS = :{request.http_port}",
         f"HAD_ARBITRATION = {choice.mode}",
         choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
         f"\n# Mutual TLS. `{HADELECT} certs` shows when the certificates end, and renews them.",
         "HAD_TLS_CERT = $(CONFIG_ROOT)/tls/cert.pem",
         "HAD_TLS_KEY  = $(CONFIG_ROOT)/tls/key.pem",
         "HAD_TLS_CA   = $(CONFIG_ROOT)/tls/ca.pem\n",
-        wish.scheduler.lines(_guard(wish, choice)),
-        _address_lines(wish.address),
-        _state_lines(wish, choice),
-        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in wish.settings),
+        request.scheduler.lines(_guard(request, choice)),
+        _address_lines(request.address),
+        _state_lines(request, choice),
+        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in request.settings),
     ]
     text = "\n".join(str(part) for part in parts if part)
     return re.sub(r"\n{3,}", "\n\n", re.sub(r" +\n", "\n", text)).rstrip() + "\n"
@@ -161,9 +161,11 @@ def require_as_meant(text: str, path: Path) -> None:
                 )
 
 
-def _guard(wish: Wish, choice: Choice) -> str:
+def _guard(request: InitRequest, choice: Choice) -> str:
     """Return the command that keeps the scheduler from starting on a share that is missing."""
-    return guard_command(mounts_to_guard(wish.state, choice.lock_file)) if choice.is_shared else ""
+    return (
+        guard_command(mounts_to_guard(request.state, choice.lock_file)) if choice.is_shared else ""
+    )
 
 
 def _address_lines(address: ServiceAddress | None) -> str:
@@ -173,9 +175,9 @@ def _address_lines(address: ServiceAddress | None) -> str:
     return f"# It moves with the scheduler.\nHAD_SERVICE_ADDRESS = {address.interface}{device}\n"
 
 
-def _state_lines(wish: Wish, choice: Choice) -> str:
-    state = f"STATE_FILE = {', '.join(map(str, wish.state))}"
-    if not wish.state:
+def _state_lines(request: InitRequest, choice: Choice) -> str:
+    state = f"STATE_FILE = {', '.join(map(str, request.state))}"
+    if not request.state:
         return ""
     if choice.is_shared:
         return f"# The scheduler's state, which all members mount.\n{state}\n"
@@ -183,7 +185,7 @@ def _state_lines(wish: Wish, choice: Choice) -> str:
 # The scheduler's state, of which each member has a copy.
 {state}
 HAD_USE_REPLICATION = true
-REPLICATION_LIST = {replication_list(wish.members)}
+REPLICATION_LIST = {replication_list(request.members)}
 """
 
 

@@ -17,6 +17,7 @@ from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
 from hadelect.schedulers.table import recipe_for
 from hadelect.setup import steps
+from hadelect.setup.carried_file import CarriedFile, Purpose
 from hadelect.setup.certificates import (
     Authority,
     Identity,
@@ -28,7 +29,6 @@ from hadelect.setup.conf import SHARED_FILE_SYSTEMS
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.setup.other_pools import require_apart
-from hadelect.setup.parcel import Parcel, Purpose
 from hadelect.setup.pool import settings_in, settings_with_config_d
 from hadelect.setup.running import Running, look_around
 from hadelect.supervisor import netlink
@@ -65,7 +65,7 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
     me = own_entry_among(pool.members)
     identity = _kept_identity(layout, me.host) or issuer.issue(me.host)
-    own = other_machine(Parcel(me.host, Purpose.FOUNDER, conf, identity), layout, units)
+    own = other_machine(CarriedFile(me.host, Purpose.FOUNDER, conf, identity), layout, units)
     if issuer.is_new or not own.running.has_run_here:
         _require_no_other_pool(own.running)
     change = own.conf.change
@@ -73,8 +73,10 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     for host in (entry.host for entry in pool.voters if entry != me):
         is_due = change is not Change.UNCHANGED or issuer.is_new or issuer.has_missed(host)
         if is_due:
-            own.files += layout.to_carry(Parcel(host, Purpose.FOUNDER, conf, issuer.issue(host)))
-        if is_due or layout.parcel_of(host).exists():
+            own.files += layout.to_carry(
+                CarriedFile(host, Purpose.FOUNDER, conf, issuer.issue(host))
+            )
+        if is_due or layout.carried_file_of(host).exists():
             waiting.append(host)
     if issuer.is_new:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
@@ -160,34 +162,34 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
         ) from refused
 
 
-def other_machine(parcel: Parcel, layout: Layout, units: Path) -> Installation:
+def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installation:
     """Raises SetupError."""
-    settings = settings_in(parcel.conf, layout.conf)
+    settings = settings_in(carried.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
-    conf = File(layout.conf, parcel.conf.encode("utf-8", "surrogateescape"))
-    identity = identity_files(tls, parcel.identity)
-    files, in_force = [conf, *identity], settings_with_config_d(parcel.conf, layout.conf)
+    conf = File(layout.conf, carried.conf.encode("utf-8", "surrogateescape"))
+    identity = identity_files(tls, carried.identity)
+    files, in_force = [conf, *identity], settings_with_config_d(carried.conf, layout.conf)
     require_apart(in_force, layout.root)
-    if parcel.purpose is Purpose.CLIENT:
-        parcel.identity.require_usable(_member_here(tls, settings, layout))
+    if carried.purpose is Purpose.CLIENT:
+        carried.identity.require_usable(_member_here(tls, settings, layout))
         return Installation(files, [steps.ask()])
     pool = Pool.of(settings)
-    named = tuple(entry for entry in pool.voters if entry.host.lower() == parcel.host.lower())
+    named = tuple(entry for entry in pool.voters if entry.host.lower() == carried.host.lower())
     me = own_entry_among(named or pool.voters)
     if any(file.change is not Change.UNCHANGED for file in identity):
-        parcel.identity.require_usable([me.host])
+        carried.identity.require_usable([me.host])
     _require_free_address(in_force, me)
     files += unit_files(units)
     if me in pool.witnesses:
-        next_steps = steps.of_witness(me, parcel.purpose)
+        next_steps = steps.of_witness(me, carried.purpose)
     else:
         _require_own_disk(pool)
         scheduler = recipe_for(pool.controllee)
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
-        next_steps = steps.of_member(me, parcel.purpose, pool, scheduler)
-    running = look_around(parcel.conf, layout.conf, me, parcel.identity)
+        next_steps = steps.of_member(me, carried.purpose, pool, scheduler)
+    running = look_around(carried.conf, layout.conf, me, carried.identity)
     if running.here is not None:
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
         next_steps = steps.of_running(me, pool, running, is_changed=is_changed)

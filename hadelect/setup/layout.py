@@ -9,9 +9,9 @@ from hadelect.config.model import TlsSpec
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.schedulers.recipe import SetupError, deploy
+from hadelect.setup.carried_file import CarriedFile
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of
-from hadelect.setup.parcel import Parcel
 
 UNITS_COMMAND = "/usr/local/bin/hadelect"  # As deploy/systemd has it.
 SELINUX_MODE = Path("/sys/fs/selinux/enforce")
@@ -49,17 +49,17 @@ class Layout:
     def record_of(self, host: str) -> Path:
         return self.issued / f"{_file_name(host)}.pem"
 
-    def parcel_of(self, host: str) -> Path:
+    def carried_file_of(self, host: str) -> Path:
         return self.conf.parent / "carry" / f"{_file_name(host)}.json"
 
     def record(self, host: str, identity: Identity) -> File:
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
-    def to_carry(self, parcel: Parcel, *, old_format: bool = False) -> list[File]:
+    def to_carry(self, carried: CarriedFile, *, old_format: bool = False) -> list[File]:
         """Raises SetupError."""
-        content = parcel.packed_for_old_release() if old_format else parcel.packed()
-        packed = File(self.parcel_of(parcel.host), content, SECRET, is_disposable=True)
-        return [packed, self.record(parcel.host, parcel.identity)]
+        content = carried.packed_for_old_release() if old_format else carried.packed()
+        packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
+        return [packed, self.record(carried.host, carried.identity)]
 
 
 def _file_name(host: str) -> str:

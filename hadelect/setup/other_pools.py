@@ -39,7 +39,7 @@ OPTIONS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class UsedResource:
     """A port, a path or an address that a pool's configuration uses on this machine."""
 
     pool: str
@@ -49,7 +49,7 @@ class Claim:
     def __str__(self) -> str:
         return f"port {self.what}" if isinstance(self.what, int) else str(self.what)
 
-    def meets(self, other: "Claim") -> bool:
+    def meets(self, other: "UsedResource") -> bool:
         ours, theirs = self.what, other.what
         if isinstance(ours, Path) and isinstance(theirs, Path):
             return ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
@@ -75,13 +75,13 @@ def require_apart(settings: Settings, root: Path) -> None:
         raise SetupError("\n".join([*met.values(), again]))
 
 
-def _claims_of_others(root: Path) -> list[Claim]:
+def _claims_of_others(root: Path) -> list[UsedResource]:
     """Raises SetupError."""
     names = [name for name in ("", *places.pool_names(root)) if name != pool_name.chosen()]
     return [claim for name in names for claim in _claims_of(name, root)]
 
 
-def _claims_of(name: str, root: Path) -> list[Claim]:
+def _claims_of(name: str, root: Path) -> list[UsedResource]:
     """A faulty value counts as its default. Raises SetupError if a file cannot be read."""
     host, conf = own_entry.this_host(), places.conf_of(name, root)
     known = builtins(host.name, host.addresses, name)
@@ -94,7 +94,7 @@ def _claims_of(name: str, root: Path) -> list[Claim]:
     return list(_claims_in(name, settings)) if settings.is_set("HAD_LIST") else []
 
 
-def _claims_in(name: str, settings: Settings) -> Iterator[Claim]:
+def _claims_in(name: str, settings: Settings) -> Iterator[UsedResource]:
     """A witness has none of the scheduler's files, and a client has no ports."""
     members = _local(settings, settings.members("HAD_LIST"))
     witnesses = _local(settings, settings.members("HAD_WITNESS_LIST"))
@@ -108,15 +108,15 @@ def _claims_in(name: str, settings: Settings) -> Iterator[Claim]:
         ports += [(f"{scheduler.name}_ARGS", port) for port in program_of(scheduler).ports()]
     if members or witnesses:
         ports += [(one, address[1]) for one in HTTP if (address := settings.http(one))]
-    yield from (Claim(name, variable, port) for variable, port in ports if port)
+    yield from (UsedResource(name, variable, port) for variable, port in ports if port)
     paths = [(variable, settings.path(variable)) for variable in (*PATHS, "HAD_LOCK_FILE")]
     if members and (daemons or settings.is_set("STATE_FILE")):
         paths += [("STATE_FILE", path) for path in settings.paths("STATE_FILE")]
     for variable, path in paths:
         if path and not path.is_relative_to("/dev"):  # Every pool may log to /dev/null.
-            yield Claim(name, variable, Path(os.path.realpath(path)))
+            yield UsedResource(name, variable, Path(os.path.realpath(path)))
     if service := service_address_of(settings):
-        yield Claim(name, "HAD_SERVICE_ADDRESS", service.interface.ip)
+        yield UsedResource(name, "HAD_SERVICE_ADDRESS", service.interface.ip)
 
 
 def _local(settings: Settings, entries: Sequence[Address]) -> list[Address]:

@@ -8,8 +8,8 @@ from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign
 from hadelect.schedulers.recipe import Pool, Recipe, Step
+from hadelect.setup.carried_file import Purpose
 from hadelect.setup.layout import Layout
-from hadelect.setup.parcel import Purpose
 from hadelect.setup.running import Running
 
 START = "systemctl enable --now"
@@ -53,9 +53,9 @@ def _end_replication() -> Step:
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
-    lines = [shlex.join(("cd", str(layout.parcel_of("").parent)))]
+    lines = [shlex.join(("cd", str(layout.carried_file_of("").parent)))]
     for host in hosts:
-        name = shlex.quote(layout.parcel_of(host).name)
+        name = shlex.quote(layout.carried_file_of(host).name)
         there = shlex.quote(f"[{host}]:" if ":" in host else f"{host}:")
         install = shlex.join(("ssh", host, f"{command} {name} && rm {name}"))
         lines.append(f"scp {name} {there} && {install} && rm {name}")

@@ -29,7 +29,7 @@ def test_slurm(tmp_path: Path) -> None:
     ]
     config = load(DEPLOY / "slurm" / "hadelect-with-scripts.conf", installed, {})
     assert not config.warnings
-    probe = dict(config.errands)["CHECK"]
+    probe = dict(config.actions)["CHECK"]
     slurm = (DEPLOY / "slurm" / "slurm.conf").read_text()
     assert probe.timeout > int(slurm.split("\nMessageTimeout=")[1].split()[0])
 
@@ -50,7 +50,7 @@ def test_pbs(tmp_path: Path, file: str) -> None:
     assert not not_shared
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
-    assert (config.scheduler, config.errands) == ("torque", ())
+    assert (config.scheduler, config.actions) == ("torque", ())
 
 
 def test_sigterm_becomes_qterm(tmp_path: Path) -> None:
@@ -120,9 +120,9 @@ def test_htcondor(tmp_path: Path) -> None:
     config = load(DEPLOY / "htcondor" / "hadelect.conf", installed, {})
     assert not config.warnings
     assert config.controllee.argv == (f"{tmp_path}/condor_negotiator", "-f")
-    assert (config.scheduler, with_built_in_probe(config).errands) == ("htcondor", ())
+    assert (config.scheduler, with_built_in_probe(config).actions) == ("htcondor", ())
     without = load(DEPLOY / "htcondor" / "hadelect.conf", [*installed, "HAD_SCHEDULER="], {})
-    assert dict(with_built_in_probe(without).errands)["CHECK"] == NEGOTIATOR_PROBE
+    assert dict(with_built_in_probe(without).actions)["CHECK"] == NEGOTIATOR_PROBE
 
     def condors(file: str, name: str) -> list[str]:
         read = parser.read(DEPLOY / "htcondor" / file, (), {}, builtins("cm1"))

@@ -32,4 +32,4 @@ def broken(rules: Rules, state: State) -> tuple[str, ...]:
 
 def own_term(rules: Rules, state: State) -> bool:
     """Whether only this member may lead the present term."""
-    return state.term % TERM_STRIDE == rules_in_force(rules, state).seat(rules.me)
+    return state.term % TERM_STRIDE == rules_in_force(rules, state).term_offset(rules.me)

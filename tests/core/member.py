@@ -60,7 +60,7 @@ def proof_of(name: Name, term: int) -> DeathProof:
     return DeathProof(Term(term), name, SECRETS[name])
 
 
-def standing(role: Role = Role.PASSIVE, **changes: object) -> PeerState:
+def peer_state(role: Role = Role.PASSIVE, **changes: object) -> PeerState:
     plain = PeerState(
         role=role,
         term=Term(0),
@@ -162,7 +162,7 @@ def say_alive(name: Name, term: int, sent_at: int = 7, **changes: object) -> Ali
         Millis(sent_at),
         Millis(3000),
         hash_of(SECRETS[name]),
-        standing(Role.LEADER, **leads),
+        peer_state(Role.LEADER, **leads),
     )
 
 
@@ -170,14 +170,14 @@ def leader_of(rules: Rules, *voters: Name, found: Record | None = CLEAN) -> Memb
     """A member that has been elected by these peers at a cold start; its record is durable."""
     member = Member(rules, found)
     for peer in voters:
-        member.hear(peer, Report(standing()))
+        member.hear(peer, Report(peer_state()))
     member.wait(LISTEN - 1 if voters else 1)
     for peer in voters:
-        member.hear(peer, Report(standing()))
+        member.hear(peer, Report(peer_state()))
     member.wait(500 if voters else 0)
     for peer in voters:
         round_ = member.state.candidacy.since if member.state.candidacy else Millis(0)
-        member.hear(peer, PreVoteReply(round_, None, standing()))
+        member.hear(peer, PreVoteReply(round_, None, peer_state()))
     candidacy = member.state.candidacy
     assert candidacy is not None
     for peer in voters:
@@ -191,5 +191,5 @@ def ack(member: Member, peer: Name, **changes: object) -> tuple[Effect, ...]:
     """A follower acks the newest Alive."""
     state = member.state
     follows: dict[str, Any] = {"term": state.term, "leader": member.rules.me, **changes}
-    said = standing(follows.pop("role", Role.PASSIVE), **follows)
+    said = peer_state(follows.pop("role", Role.PASSIVE), **follows)
     return member.hear(peer, AliveAck(state.term, member.now, member.rules.lease_ms, said))

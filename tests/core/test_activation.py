@@ -2,9 +2,9 @@
 
 from hadelect.core.events import ActivationChanged
 from hadelect.core.messages import Report
-from hadelect.core.queries import standing_of
+from hadelect.core.queries import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
-from tests.core.member import A, B, C, Member, leader_of, reasons, rules_of, standing
+from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of
 from tests.core.test_voter import claim, refusals
 
 WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off", True)
@@ -12,7 +12,7 @@ WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off
 
 def test_a_candidate_withdraws_and_stands_again_when_it_is_activated():
     member = Member(rules_of())
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:
         member.wait(100)
     assert "it waits" in reasons(member.feed(WAITS))
@@ -43,5 +43,5 @@ def test_a_deactivated_witness_degrades_the_pool():
     rules = rules_of(C, members=(A, B), witnesses=(C,))
     witness = Member(rules)
     witness.feed(DEACTIVATED)
-    says = standing_of(rules, witness.state, witness.state.now)
+    says = peer_state_of(rules, witness.state, witness.state.now)
     assert says.faults == (f"{C} gives no vote: it is off",)

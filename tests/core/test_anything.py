@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from hadelect.core.effects import EndLeadership, Record, Start
 from hadelect.core.events import (
+    ActionFinished,
     ActivationChanged,
-    CommandFinished,
     ControlleeChanged,
     DeathNotice,
     Drain,
@@ -74,7 +74,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.invariants import broken
-from tests.core.member import SECRETS, A, B, C, D, hash_of, standing
+from tests.core.member import SECRETS, A, B, C, D, hash_of, peer_state
 
 NAMES = st.sampled_from([A, B, C, D, Name("stranger:1")])
 TERMS = st.sampled_from([0, 1, 2, 64, 65, 66, 128, 129, 130, 640, 2**53]).map(Term)
@@ -92,7 +92,7 @@ REPLICAS = st.builds(
     st.sampled_from([0, 400_000]).map(Millis),
     st.sampled_from(["", "", "no room"]),
 )
-STANDINGS = st.builds(
+PEER_STATES = st.builds(
     PeerState,
     role=st.sampled_from(list(Role)),
     term=TERMS,
@@ -105,7 +105,7 @@ STANDINGS = st.builds(
     unfit_because=WORDS,
     drained=st.booleans(),
     hears=st.just((A, B)),
-    controllee=st.just(standing().controllee),
+    controllee=st.just(peer_state().controllee),
     replica=st.one_of(st.none(), REPLICAS),
     is_unable=st.booleans(),
     declines=st.booleans(),
@@ -118,17 +118,17 @@ IDENTITY = Identity("pool", (A, B, C), (D,), Arbitration.MAJORITY, "NEGOTIATOR")
 HELLOS = st.builds(Hello, st.just(IDENTITY), WORDS, WORDS, machine=st.sampled_from(["", "a", "b"]))
 MESSAGES: st.SearchStrategy[Message] = st.one_of(
     HELLOS,
-    st.builds(AskState, TIMES, STANDINGS),
-    st.builds(StateReply, TIMES, STANDINGS),
-    st.builds(Report, STANDINGS),
-    st.builds(Alive, TERMS, TIMES, LEASES, HASHES, STANDINGS),
-    st.builds(AliveAck, TERMS, TIMES, LEASES, STANDINGS),
+    st.builds(AskState, TIMES, PEER_STATES),
+    st.builds(StateReply, TIMES, PEER_STATES),
+    st.builds(Report, PEER_STATES),
+    st.builds(Alive, TERMS, TIMES, LEASES, HASHES, PEER_STATES),
+    st.builds(AliveAck, TERMS, TIMES, LEASES, PEER_STATES),
     st.builds(Leader, TERMS, LEASES, HASHES),
-    st.builds(PreVote, TIMES, st.none(), st.one_of(st.none(), PROOFS), STANDINGS),
-    st.builds(PreVoteReply, TIMES, REFUSALS, STANDINGS),
+    st.builds(PreVote, TIMES, st.none(), st.one_of(st.none(), PROOFS), PEER_STATES),
+    st.builds(PreVoteReply, TIMES, REFUSALS, PEER_STATES),
     st.builds(VoteRequest, TERMS, TIMES, LEASES, HASHES, st.one_of(st.none(), PROOFS)),
     st.builds(Vote, TERMS, TIMES, st.one_of(st.none(), REPLICAS)),
-    st.builds(Refused, TERMS, st.sampled_from(list(VoteDenial)), STANDINGS),
+    st.builds(Refused, TERMS, st.sampled_from(list(VoteDenial)), PEER_STATES),
     st.builds(Withdraw, TERMS),
     st.builds(Resign, PROOFS, MAYBE_NAME, WORDS),
     st.builds(AskHandover, TERMS, WORDS),
@@ -140,7 +140,7 @@ CHANGES = st.builds(
     ControlleeChanged,
     TERMS,
     st.sampled_from(["stopped", "running", "stop_failed", "starting"]).map(
-        lambda word: next(s for s in type(standing().controllee.state) if s.value == word)
+        lambda word: next(s for s in type(peer_state().controllee.state) if s.value == word)
     ),
     asked=st.booleans(),
     exec_failed=st.booleans(),
@@ -169,7 +169,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(ActivationChanged, WORDS, st.booleans()),
     st.builds(ReplicaChanged, REPLICAS, st.booleans()),
     st.builds(ReplicationLogged, WORDS),
-    st.builds(CommandFinished, st.integers(1, 9), st.sampled_from(list(Outcome)), WORDS),
+    st.builds(ActionFinished, st.integers(1, 9), st.sampled_from(list(Outcome)), WORDS),
 )
 TIMINGS = st.sampled_from(
     [

@@ -51,11 +51,11 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     proof_of,
     reasons,
     rules_of,
     sent,
-    standing,
     with_peer,
 )
 
@@ -67,7 +67,7 @@ def follower(arbitration: Arbitration = Arbitration.MAJORITY, me: Name = B) -> M
     member = Member(rules_of(me, arbitration))
     for peer in (B, C):
         if peer != me:
-            member.hear(peer, Report(standing()))
+            member.hear(peer, Report(peer_state()))
     member.follow(A, 64)
     member.feed(Persisted(member.state.record.serial))
     return member
@@ -77,7 +77,7 @@ def survivor(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
     """B has stopped hearing A, C is still there, and B asks for pre-votes."""
     member = follower(arbitration)
     member.wait(2900)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(300)
     assert member.state.candidacy is not None
     return member
@@ -86,7 +86,7 @@ def survivor(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
 def reply(member: Member, sender: Name, refusal: VoteDenial | None = None) -> tuple[object, ...]:
     candidacy = member.state.candidacy
     assert candidacy is not None
-    return member.hear(sender, PreVoteReply(candidacy.since, refusal, standing()))
+    return member.hear(sender, PreVoteReply(candidacy.since, refusal, peer_state()))
 
 
 def stand(member: Member) -> VoteRequest:
@@ -121,7 +121,7 @@ def test_a_silent_leader_is_asked_while_its_lease_runs_out() -> None:
     assert not of(member.wait(2849), SendDatagram)
     probes = [one.message for one in of(member.wait(150), SendDatagram) if one.to == A]
     assert probes == [Probe(Term(64), Millis(at)) for at in (2850, 2900, 2950)]
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert not sent(member.wait(30), PreVote)
     told = member.wait(1)
     assert sent(told, PreVote)[0].silent is not None
@@ -145,18 +145,18 @@ def test_a_leader_that_answers_a_probe_is_left_alone() -> None:
 def test_a_silent_leader_that_is_back_does_not_object() -> None:
     for silent, refusal in ((A, None), (C, VoteDenial.HIGHER_PRIORITY)):
         member = Member(rules_of(A))
-        asked = PreVote(Millis(1), Leadership(Term(64), silent), None, standing())
-        member.hear(C, Report(standing()))
+        asked = PreVote(Millis(1), Leadership(Term(64), silent), None, peer_state())
+        member.hear(C, Report(peer_state()))
         assert sent(member.hear(B, asked), PreVoteReply)[0].refusal is refusal
 
 
 def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
     member = follower()
     member.wait(2999)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     asked = sent(member.wait(31), PreVote, C)
     for wait in (20, 40, 80, 160, 320, 500, 500):
-        member.hear(C, PreVoteReply(asked[0].round, VoteDenial.PROMISED, standing()))
+        member.hear(C, PreVoteReply(asked[0].round, VoteDenial.PROMISED, peer_state()))
         assert not sent(member.wait(wait - 1), PreVote)
         asked = sent(member.wait(1), PreVote, C)
 
@@ -164,7 +164,7 @@ def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
 def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
     """Silence seen by one member is not death; it waits as long as the peer would."""
     member = survivor()
-    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(100))
+    said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100))
     assert member.state.candidacy is not None
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
@@ -174,7 +174,7 @@ def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
 def test_a_new_leader_that_only_a_peer_hears_is_known_by_hearsay() -> None:
     """The last Alive of the old one says nothing about it."""
     member = survivor()
-    said = standing(Role.LEADER, term=Term(130), leader=C)
+    said = peer_state(Role.LEADER, term=Term(130), leader=C)
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert (member.state.leader, member.state.term) == (C, 130)
     assert f"no more word of {C}, which only others heard" in reasons(member.wait(3500))
@@ -183,7 +183,7 @@ def test_a_new_leader_that_only_a_peer_hears_is_known_by_hearsay() -> None:
 def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
     """The candidate asks again after a round."""
     member = survivor()
-    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
+    said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
     assert sent(member.wait(member.rules.round_ms), PreVote, C)
@@ -196,12 +196,12 @@ def test_a_question_that_overtook_the_resignation_is_asked_again() -> None:
     member = follower()
     member.hear(A, Resign(replace(proof_of(A, 64), secret=""), B, "the supervisor died"))
     assert member.state.candidacy is not None
-    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(100))
+    said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100))
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.ELECTION
     assert not sent(member.wait(19), PreVote)
     assert sent(member.wait(1), PreVote, C)
-    member.hear(C, PreVoteReply(member.state.candidacy.since, None, standing()))
+    member.hear(C, PreVoteReply(member.state.candidacy.since, None, peer_state()))
     assert member.state.candidacy.phase is Phase.VOTE
 
 
@@ -210,7 +210,7 @@ def test_a_rumour_keeps_a_chain_quiet() -> None:
     member = follower(me=C)
     for _ in range(20):
         member.wait(900)
-        said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(200))
+        said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(200))
         member.hear(B, Report(said))
         assert member.role() is Role.PASSIVE
     member.wait(3300)
@@ -223,7 +223,7 @@ def test_a_rumour_grows_old() -> None:
     for _ in range(5):
         member.wait(900)
         heard = member.now - member.state.heard_at
-        member.hear(B, Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(heard))))
+        member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(heard))))
     assert member.role() is Role.ELECTION
 
 
@@ -250,7 +250,7 @@ def test_a_vote_for_another_round_does_not_count() -> None:
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.LEADER
     assert member.hear(C, Vote(claim.term, claim.sent_at)) == ()
-    assert member.hear(C, Refused(claim.term, VoteDenial.MUTE, standing())) == ()
+    assert member.hear(C, Refused(claim.term, VoteDenial.MUTE, peer_state())) == ()
 
 
 def test_votes_that_come_too_late_are_of_no_use() -> None:
@@ -269,7 +269,7 @@ def test_an_old_term_is_followed_by_a_higher_claim_at_once() -> None:
     """The refusal tells the highest term known."""
     member = survivor()
     claim = stand(member)
-    said = standing(known_term=Term(700))
+    said = peer_state(known_term=Term(700))
     (again,) = sent(member.hear(C, Refused(claim.term, VoteDenial.OLD_TERM, said)), VoteRequest, C)
     assert again.term == 705
 
@@ -278,13 +278,13 @@ def test_a_hopeless_candidate_withdraws() -> None:
     """Two refusals of three voters: its voters are free at once, and it asks again later."""
     member = survivor()
     claim = stand(member)
-    member.hear(C, Refused(claim.term, VoteDenial.MUTE, standing()))
+    member.hear(C, Refused(claim.term, VoteDenial.MUTE, peer_state()))
     assert member.role() is Role.ELECTION
-    told = member.hear(A, Refused(claim.term, VoteDenial.MUTE, standing()))
+    told = member.hear(A, Refused(claim.term, VoteDenial.MUTE, peer_state()))
     assert sent(told, Withdraw, C)
     assert member.role() is Role.PASSIVE
     member.feed(Persisted(member.state.record.serial))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(500)
     assert member.role() is Role.ELECTION
 
@@ -309,7 +309,7 @@ def test_a_candidate_with_a_working_disk_waits_longer_for_the_others() -> None:
     begun = member.now
     told: tuple[Effect, ...] = ()
     while not sent(told, Withdraw, C):
-        member.hear(C, Report(standing()))
+        member.hear(C, Report(peer_state()))
         told = member.wait(100)
     assert 8900 <= member.now - begun <= 9600
 
@@ -319,7 +319,7 @@ def test_hearsay_keeps_nobody_alive() -> None:
     and tell nobody that A lives.
     """
     member = survivor()
-    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(3500))
+    said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3500))
     assert member.state.candidacy
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
@@ -374,16 +374,16 @@ def test_a_candidate_that_becomes_unfit_gives_up() -> None:
 def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
     """Nobody ever led, so there is no leader to listen for, and no promise to remember."""
     member = Member(rules_of(A), found=None)
-    member.hear(B, Report(standing(Role.PRE)))
-    member.hear(C, Report(standing()))
+    member.hear(B, Report(peer_state(Role.PRE)))
+    member.hear(C, Report(peer_state()))
     assert not sent(member.wait(1000), PreVote)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert sent(member.wait(10), PreVote, B)
     voter = Member(rules_of(C), found=None)
-    voter.hear(A, Report(standing()))
-    voter.hear(B, Report(standing()))
+    voter.hear(A, Report(peer_state()))
+    voter.hear(B, Report(peer_state()))
     voter.now = Millis(750)  # Until then, a member that its file does not name could have called.
-    asked = PreVote(Millis(1), None, None, standing(Role.ELECTION))
+    asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     assert sent(voter.hear(A, asked), PreVoteReply)[0].refusal is None
 
 
@@ -391,9 +391,9 @@ def test_the_bully_objects_once_and_stands_itself() -> None:
     """A senior answers a junior's question by standing; the objection lapses with the round."""
     member = Member(rules_of(A))
     for peer in (B, C):
-        member.hear(peer, Report(standing(never_saw_leader=False)))
+        member.hear(peer, Report(peer_state(never_saw_leader=False)))
     member.wait(LISTEN - 1)
-    question = PreVote(Millis(1), None, None, standing(never_saw_leader=False))
+    question = PreVote(Millis(1), None, None, peer_state(never_saw_leader=False))
     told = member.hear(B, question)
     assert sent(told, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
     assert sent(told, PreVote, C)
@@ -406,7 +406,7 @@ def test_a_senior_that_stands_already_objects_too() -> None:
     member = Member(rules_of(A))
     member.wait(LISTEN)
     assert member.role() is Role.ELECTION
-    told = member.hear(B, PreVote(Millis(1), None, None, standing()))
+    told = member.hear(B, PreVote(Millis(1), None, None, peer_state()))
     assert sent(told, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
     assert not sent(told, PreVote)
 
@@ -441,11 +441,11 @@ def test_who_voted_for_a_junior_is_asked_again(arbitration: Arbitration) -> None
     member = survivor(arbitration)
     claim = stand(member)
     member.feed(Persisted(member.state.record.serial))
-    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, standing()))
+    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     assert not sent(member.wait(19), VoteRequest)
     told = member.wait(1)
     assert (sent(told, VoteRequest, C), sent(told, VoteRequest, A)) == ([claim], [])
-    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, standing()))
+    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     assert sent(member.wait(479), VoteRequest, C) == [claim] * 3  # After 60, 140 and 300 ms.
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.LEADER
@@ -456,7 +456,7 @@ def test_who_lost_votes_to_a_candidate_waits_for_all_seniors() -> None:
     member = survivor()
     claim = stand(member)
     member.feed(Persisted(member.state.record.serial))
-    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, standing()))
+    member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     member.wait(500)
     assert member.role() is Role.PASSIVE
     member.wait(649)
@@ -469,7 +469,7 @@ def test_the_second_survivor_waits_its_turn() -> None:
     """C, behind B, stands 150 ms after B would have."""
     member = follower(me=C)
     member.wait(2900)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(249)
     assert member.role() is Role.PASSIVE
     member.wait(1)
@@ -477,7 +477,7 @@ def test_the_second_survivor_waits_its_turn() -> None:
 
 
 @pytest.mark.parametrize(
-    "said", [standing(fit=False), standing(drained=True), standing(Role.PRE), None]
+    "said", [peer_state(fit=False), peer_state(drained=True), peer_state(Role.PRE), None]
 )
 def test_who_could_not_lead_is_not_waited_for(said: object) -> None:
     """An unfit, drained, starting or unreachable senior has no turn."""
@@ -524,7 +524,7 @@ def test_mode_none_needs_every_reached_member() -> None:
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.ELECTION
     candidacy = member.state.candidacy
-    member.hear(C, Refused(candidacy.term, VoteDenial.NO_STORE, standing()))
+    member.hear(C, Refused(candidacy.term, VoteDenial.NO_STORE, peer_state()))
     assert member.role() is Role.LEADER
 
 
@@ -533,7 +533,7 @@ def test_mode_none_a_refusal_of_one_is_enough() -> None:
     member = survivor(NONE)
     claim = stand(member)
     member.feed(Persisted(member.state.record.serial))
-    member.hear(C, Refused(claim.term, VoteDenial.LEADER_ALIVE, standing()))
+    member.hear(C, Refused(claim.term, VoteDenial.LEADER_ALIVE, peer_state()))
     assert member.role() is Role.PASSIVE
 
 
@@ -553,7 +553,7 @@ def test_mode_none_a_claim_is_repeated_for_who_was_heard_within_a_lease() -> Non
     member = survivor(NONE)
     first = stand(member)
     member.feed(Persisted(member.state.record.serial))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     again = sent(member.wait(2900), VoteRequest, C)
     assert len(again) == 5
     assert {claim.term for claim in again} == {first.term}
@@ -567,7 +567,7 @@ def test_mode_none_who_speaks_and_never_answers_holds_nobody_up_for_ever() -> No
     member = survivor(NONE)
     told = ()
     for _ in range(16):
-        member.hear(C, Report(standing()))
+        member.hear(C, Report(peer_state()))
         told += member.wait(250)  # type: ignore[assignment]
         member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
@@ -577,7 +577,7 @@ def test_mode_none_who_speaks_and_never_answers_holds_nobody_up_for_ever() -> No
 def test_mode_none_the_silent_leader_has_one_round() -> None:
     """It is back, in a new life, and does not answer."""
     member = survivor(NONE)
-    member.hear(A, Report(standing()))
+    member.hear(A, Report(peer_state()))
     assert not sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
     assert sent(member.wait(500), VoteRequest, C)
 
@@ -617,7 +617,7 @@ def test_a_mute_member_looks_again_when_it_may_speak() -> None:
     """A fresh pool elects as soon as the silence of those without memory is over."""
     member = Member(rules_of(A), found=None)
     for peer in (B, C):
-        member.hear(peer, Report(standing()))
+        member.hear(peer, Report(peer_state()))
     told = member.wait(LISTEN)
     assert sent(told, PreVote)
 
@@ -625,11 +625,11 @@ def test_a_mute_member_looks_again_when_it_may_speak() -> None:
 def test_a_promise_is_sat_out_before_standing() -> None:
     """It looks again at the instant when its promise ends."""
     member = Member(rules_of(B))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(2900)
     member.follow(A, 64)
     member.hear(A, ProbeReply(Millis(1), Term(0)))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.feed(DeathNotice(proof_of(C, 2)))
     member.wait(2999)
     assert member.role() is Role.PASSIVE
@@ -667,7 +667,7 @@ def test_a_rumour_of_another_leader_is_not_believed_beside_ones_own() -> None:
     """Its own Alive will tell."""
     member = follower(me=C)
     member.wait(1000)
-    member.hear(B, Report(standing(term=Term(65), leader=B, leader_heard_ms=Millis(0))))
+    member.hear(B, Report(peer_state(term=Term(65), leader=B, leader_heard_ms=Millis(0))))
     assert (member.state.leader, member.state.term) == (A, 64)
 
 
@@ -696,7 +696,7 @@ def test_mode_none_a_member_that_was_away_still_asks_its_peers() -> None:
     """All guests of a host are frozen together: who thaws first must not win alone."""
     member = follower(NONE)
     member.wait(2900)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     before = member.now
     member.late(6000)
     assert C in reached(member.rules, member.state, member.now)
@@ -706,7 +706,7 @@ def test_mode_none_a_member_that_was_away_still_asks_its_peers() -> None:
 def test_mode_none_nobody_waits_for_a_member_that_said_goodbye() -> None:
     """A leader that stops resigns, says goodbye and is gone: its answer is not waited for."""
     member = follower(NONE)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.hear(A, Goodbye("early"))
     member.follow(A, 64)
     told = member.hear(A, Resign(proof_of(A, 64), B, "clean stop"))
@@ -722,7 +722,7 @@ def test_a_leader_known_by_rumour_only_falls_silent() -> None:
     """The reason says so: it was never heard here."""
     member = Member(rules_of(C))
     member.wait(400)
-    member.hear(B, Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(0))))
+    member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(0))))
     assert member.state.leader == A
     told = member.wait(4000)
     assert "which only others heard" in reasons(told)
@@ -755,7 +755,7 @@ def test_a_member_without_memory_that_hears_nobody_does_not_stand() -> None:
     member.wait(20_000)
     assert member.role() is Role.PASSIVE
     assert "learned" in obstacle(member.rules, member.state, member.now)
-    assert member.hear(B, AliveAck(Term(64), Millis(1), Millis(3000), standing())) == ()
+    assert member.hear(B, AliveAck(Term(64), Millis(1), Millis(3000), peer_state())) == ()
 
 
 def test_a_late_answer_makes_the_rounds_longer() -> None:
@@ -766,18 +766,18 @@ def test_a_late_answer_makes_the_rounds_longer() -> None:
     first = member.now
     asked = candidacy.since
     member.wait(asked + 600 - first)
-    member.hear(C, PreVoteReply(asked, None, standing()))
+    member.hear(C, PreVoteReply(asked, None, peer_state()))
     assert member.state.candidacy
     assert member.state.candidacy.since == asked + 500
     assert not sent(member.wait(500), PreVote)
     assert sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
-    assert member.hear(C, PreVoteReply(asked, None, standing())) == ()
+    assert member.hear(C, PreVoteReply(asked, None, peer_state())) == ()
 
 
 def test_an_answer_that_was_held_up_for_long_changes_nothing() -> None:
     """Who waits for it, or for one like it, could not lead anyhow."""
     member = survivor()
-    member.hear(C, PreVoteReply(Millis(member.now - 1501), None, standing()))
+    member.hear(C, PreVoteReply(Millis(member.now - 1501), None, peer_state()))
     assert sent(member.wait(500), PreVote)
 
 
@@ -786,7 +786,7 @@ def test_an_objection_holds_a_majority_back_for_a_round() -> None:
     member = survivor()
     candidacy = member.state.candidacy
     assert candidacy is not None
-    told = member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, standing()))
+    told = member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state()))
     told += reply(member, C)  # type: ignore[operator]
     assert not sent(told, VoteRequest)
     assert sent(member.wait(500), VoteRequest)
@@ -816,7 +816,7 @@ def test_mode_none_the_end_of_a_leadership_is_no_reason_to_stand_for_who_was_fro
     for inbox_first in (True, False):
         member = Member(rules_of(B, NONE))
         member.follow(A, 64)
-        member.hear(C, Report(standing()))
+        member.hear(C, Report(peer_state()))
         assert member.state.record.longest_lease_ms == 3000
         member.rules = replace(member.rules, lease_ms=Millis(1000))
         resigned = Resign(proof_of(A, 64), None, "an upgrade")

@@ -16,7 +16,7 @@ from hadelect.core.effects import (
     carry_out,
 )
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     ForeignControllee,
     Handover,
@@ -32,9 +32,9 @@ from hadelect.core.state import Phase
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because, line
 from hadelect.core.vocabulary import (
+    ActionKind,
     Arbitration,
     Cause,
-    CommandKind,
     ControlleeState,
     Millis,
     Outcome,
@@ -53,26 +53,26 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     proof_of,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 
-ALL = tuple(CommandKind)
+ALL = tuple(ActionKind)
 DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
 
 
-def rules_with(*errands: CommandKind, **changes: Any) -> Rules:
-    return replace(rules_of(), errands=errands, **changes)
+def rules_with(*actions: ActionKind, **changes: Any) -> Rules:
+    return replace(rules_of(), actions=actions, **changes)
 
 
-def leader_with(*errands: CommandKind, **changes: Any) -> Member:
+def leader_with(*actions: ActionKind, **changes: Any) -> Member:
     """Elected; nothing of its hooks has ended yet, but the one at the start."""
-    member = leader_of(rules_with(*errands, **changes), B)
-    if CommandKind.POST_STOP in errands:  # Of the start of hadelect.
+    member = leader_of(rules_with(*actions, **changes), B)
+    if ActionKind.POST_STOP in actions:  # Of the start of hadelect.
         ended(member, DONE)
     return member
 
@@ -80,16 +80,16 @@ def leader_with(*errands: CommandKind, **changes: Any) -> Member:
 def ended(member: Member, outcome: Outcome, because: str = "exit code 1") -> tuple[Effect, ...]:
     running = member.state.hooks.running
     assert running is not None
-    return member.feed(CommandFinished(running.id, outcome, because))
+    return member.feed(ActionFinished(running.id, outcome, because))
 
 
-def runs_now(member: Member) -> CommandKind | None:
+def runs_now(member: Member) -> ActionKind | None:
     running = member.state.hooks.running
-    return running.errand if running else None
+    return running.action if running else None
 
 
-def begins(effects: tuple[Effect, ...]) -> list[CommandKind]:
-    return [run.errand for run in of(effects, Run)]
+def begins(effects: tuple[Effect, ...]) -> list[ActionKind]:
+    return [run.action for run in of(effects, Run)]
 
 
 def tree(member: Member, state: ControlleeState, **facts: Any) -> tuple[Effect, ...]:
@@ -102,13 +102,13 @@ def dead(member: Member) -> tuple[Effect, ...]:
     return tree(member, ControlleeState.STOPPED, **facts)
 
 
-def running_with(*errands: CommandKind, **changes: Any) -> Member:
+def running_with(*actions: ActionKind, **changes: Any) -> Member:
     """A leader whose scheduler runs; its start hooks are done."""
-    member = leader_with(*errands, **changes)
-    if CommandKind.PRE_START in errands:
+    member = leader_with(*actions, **changes)
+    if ActionKind.PRE_START in actions:
         ended(member, DONE)
     tree(member, ControlleeState.RUNNING, pid=7)
-    if CommandKind.POST_START in errands:
+    if ActionKind.POST_START in actions:
         ended(member, DONE)
     return member
 
@@ -122,7 +122,7 @@ def test_a_start_is_told_whose_place_it_takes(planned: bool, cause: Cause) -> No
     leader was unfit is no part of a plan.
     """
     member = Member(
-        rules_with(CommandKind.PRE_START, CommandKind.POST_START, CommandKind.ON_LEADER_CHANGE)
+        rules_with(ActionKind.PRE_START, ActionKind.POST_START, ActionKind.ON_LEADER_CHANGE)
     )
     member.follow(B, 65)
     ended(member, DONE)
@@ -134,7 +134,7 @@ def test_a_start_is_told_whose_place_it_takes(planned: bool, cause: Cause) -> No
     assert not begins(ended(member, DONE))
     for told in (tree(member, ControlleeState.RUNNING, pid=7), ended(member, DONE)):
         runs += of(told, Run)
-    assert [run.errand for run in runs] == list(member.rules.errands)
+    assert [run.action for run in runs] == list(member.rules.actions)
     assert {(run.cause, run.old, run.new) for run in runs} == {(cause, B, A)}
 
 
@@ -147,8 +147,8 @@ def test_without_hooks_the_start_waits_for_nothing() -> None:
 
 def test_pre_start_comes_first() -> None:
     """The scheduler starts once HAD_PRE_START is done; until then nothing is extended."""
-    member = leader_with(CommandKind.PRE_START)
-    assert runs_now(member) is CommandKind.PRE_START
+    member = leader_with(ActionKind.PRE_START)
+    assert runs_now(member) is ActionKind.PRE_START
     told = member.wait(500) + ack(member, B)
     assert not of(told, Start)
     assert not of(told, Extend)
@@ -162,13 +162,13 @@ def test_pre_start_comes_first() -> None:
 @pytest.mark.parametrize("outcome", [FAILED, UNKNOWN])
 def test_veto(outcome: Outcome) -> None:
     """Unfit at once; what it began is taken back, then it resigns in favour of a fit one."""
-    member = leader_with(CommandKind.PRE_START, CommandKind.POST_STOP)
+    member = leader_with(ActionKind.PRE_START, ActionKind.POST_STOP)
     ack(member, B)
     told = ended(member, outcome)
     assert "vetoed by HAD_PRE_START: exit code 1" in reasons(told)
     assert of(told, EndLeadership)
     assert not of(told, Start)
-    assert begins(dead(member)) == [CommandKind.POST_STOP]
+    assert begins(dead(member)) == [ActionKind.POST_STOP]
     (word,) = {(w.successor, w.proof.secret) for w in sent(ended(member, DONE), Resign)}
     assert word == (B, SECRETS[A])
     assert member.state.fitness.until
@@ -176,11 +176,11 @@ def test_veto(outcome: Outcome) -> None:
 
 def test_authority_is_checked_again_after_pre_start() -> None:
     """A hook that outlived the deadline starts nothing before authority is back."""
-    member = leader_with(CommandKind.PRE_START, margin_ms=Millis(1400))
+    member = leader_with(ActionKind.PRE_START, margin_ms=Millis(1400))
     member.wait(1700)
     assert not of(ended(member, DONE), Start)
     told = ack(member, B) + member.wait(600)
-    assert begins(told) == [CommandKind.PRE_START]
+    assert begins(told) == [ActionKind.PRE_START]
 
 
 def test_a_planned_stop() -> None:
@@ -190,8 +190,8 @@ def test_a_planned_stop() -> None:
     ended(member, DONE)  # HAD_ON_LEADER_CHANGE, of its own victory.
     told = member.feed(Handover(1, B, "an upgrade"))
     (run,) = of(told, Run)
-    assert (run.errand, run.cause, run.old, run.new) == (
-        CommandKind.PRE_STOP,
+    assert (run.action, run.cause, run.old, run.new) == (
+        ActionKind.PRE_STOP,
         Cause.HANDOVER,
         A,
         B,
@@ -199,7 +199,7 @@ def test_a_planned_stop() -> None:
     assert not of(told, EndLeadership)
     assert of(ended(member, FAILED), EndLeadership)
     told = dead(member)
-    assert begins(told) == [CommandKind.POST_STOP]
+    assert begins(told) == [ActionKind.POST_STOP]
     assert not sent(told, Resign)
     assert member.state.role is Role.LEADER
     assert sent(ended(member, DONE), Resign, to=B)
@@ -208,7 +208,7 @@ def test_a_planned_stop() -> None:
 
 def test_forced_end_waits_for_nothing() -> None:
     """Authority lost: no HAD_PRE_STOP, what runs is cancelled, HAD_POST_STOP follows the tree."""
-    member = leader_with(CommandKind.PRE_START, CommandKind.PRE_STOP, CommandKind.POST_STOP)
+    member = leader_with(ActionKind.PRE_START, ActionKind.PRE_STOP, ActionKind.POST_STOP)
     hook = member.state.hooks.running
     assert hook
     told = member.wait(4000)
@@ -216,13 +216,13 @@ def test_forced_end_waits_for_nothing() -> None:
     assert [cancel.id for cancel in of(told, Cancel)] == [hook.id]
     assert member.state.hooks.unwanted
     assert not begins(dead(member))
-    assert begins(member.feed(CommandFinished(hook.id, UNKNOWN))) == [CommandKind.POST_STOP]
-    assert not of(member.feed(CommandFinished(hook.id, DONE)), Start)
+    assert begins(member.feed(ActionFinished(hook.id, UNKNOWN))) == [ActionKind.POST_STOP]
+    assert not of(member.feed(ActionFinished(hook.id, DONE)), Start)
 
 
 def test_post_stop_speaks_of_its_own_tree() -> None:
     """Another leads by the time it is dead: the term is still the one that the tree had."""
-    member = running_with(CommandKind.POST_STOP)
+    member = running_with(ActionKind.POST_STOP)
     term = member.state.term
     member.wait(4000)
     member.hear(B, say_alive(B, 129))
@@ -233,38 +233,38 @@ def test_post_stop_speaks_of_its_own_tree() -> None:
         ),
         Run,
     )
-    assert (run.errand, run.term, run.old, run.new) == (CommandKind.POST_STOP, term, A, B)
+    assert (run.action, run.term, run.old, run.new) == (ActionKind.POST_STOP, term, A, B)
     assert member.state.term == 129
 
 
 def test_a_stop_cancels_the_start() -> None:
     """A leader that is stopped during HAD_PRE_START runs no HAD_PRE_STOP: nothing runs yet."""
-    member = leader_with(CommandKind.PRE_START, CommandKind.PRE_STOP)
+    member = leader_with(ActionKind.PRE_START, ActionKind.PRE_STOP)
     told = member.feed(Shutdown("SIGTERM"))
     assert of(told, Cancel)
     assert of(told, EndLeadership)
-    member.feed(CommandFinished(member.state.errand_serial, UNKNOWN))
+    member.feed(ActionFinished(member.state.action_serial, UNKNOWN))
     assert sent(dead(member), Goodbye)
 
 
 def test_every_restart_is_a_pair() -> None:
     """An end by itself: HAD_POST_STOP; then HAD_PRE_START before the next start."""
-    member = running_with(CommandKind.PRE_START, CommandKind.POST_START, CommandKind.POST_STOP)
-    assert begins(tree(member, ControlleeState.STOPPED)) == [CommandKind.POST_STOP]
+    member = running_with(ActionKind.PRE_START, ActionKind.POST_START, ActionKind.POST_STOP)
+    assert begins(tree(member, ControlleeState.STOPPED)) == [ActionKind.POST_STOP]
     ack(member, B)
     ended(member, DONE)
     (run,) = of(member.wait(1), Run)
-    assert (run.errand, run.cause, run.old) == (CommandKind.PRE_START, Cause.RESTART, A)
+    assert (run.action, run.cause, run.old) == (ActionKind.PRE_START, Cause.RESTART, A)
     assert of(ended(member, DONE), Start)
     (after,) = of(tree(member, ControlleeState.RUNNING, pid=8), Run)
-    assert (after.errand, after.cause) == (CommandKind.POST_START, Cause.RESTART)
+    assert (after.action, after.cause) == (ActionKind.POST_START, Cause.RESTART)
 
 
 def test_a_restart_waits_for_post_stop() -> None:
     """What HAD_POST_STOP takes down is not what the next start has put up; nor is the member woken
     in vain meanwhile.
     """
-    member = running_with(CommandKind.POST_STOP)
+    member = running_with(ActionKind.POST_STOP)
     tree(member, ControlleeState.STOPPED)
     ack(member, B)
     assert wake_at(member.rules, member.state) > member.now
@@ -275,8 +275,8 @@ def test_a_restart_waits_for_post_stop() -> None:
 
 def test_post_start_once() -> None:
     """A scheduler that daemonises has started once."""
-    member = leader_with(CommandKind.POST_START)
-    assert begins(tree(member, ControlleeState.RUNNING, pid=7)) == [CommandKind.POST_START]
+    member = leader_with(ActionKind.POST_START)
+    assert begins(tree(member, ControlleeState.RUNNING, pid=7)) == [ActionKind.POST_START]
     assert not begins(tree(member, ControlleeState.RUNNING, pid=8))
     told = ended(member, FAILED, "exit code 9")
     assert "HAD_POST_START failed: exit code 9" in reasons(told)
@@ -285,10 +285,10 @@ def test_post_start_once() -> None:
 
 def test_resign_waits_for_the_last_post_stop() -> None:
     """The restart limit is reached while HAD_POST_STOP runs: it is waited for, not run again."""
-    member = running_with(CommandKind.POST_STOP, restart_limit=1)
+    member = running_with(ActionKind.POST_STOP, restart_limit=1)
     ack(member, B)
     told = tree(member, ControlleeState.STOPPED, because="exit code 5")
-    assert begins(told) == [CommandKind.POST_STOP]
+    assert begins(told) == [ActionKind.POST_STOP]
     assert of(told, EndLeadership)
     assert not sent(dead(member), Resign)
     assert sent(ended(member, DONE), Resign)
@@ -296,21 +296,21 @@ def test_resign_waits_for_the_last_post_stop() -> None:
 
 def test_an_earlier_life_is_cleaned_up() -> None:
     """HAD_POST_STOP runs when hadelect starts: its predecessor may have been killed."""
-    member = Member(rules_with(CommandKind.POST_STOP), ready=False)
+    member = Member(rules_with(ActionKind.POST_STOP), ready=False)
     (run,) = of(member.feed(SupervisorReady(hash_of(SECRETS[A]))), Run)
-    assert (run.errand, run.cause) == (CommandKind.POST_STOP, Cause.BOOT)
+    assert (run.action, run.cause) == (ActionKind.POST_STOP, Cause.BOOT)
 
 
 def test_stranger_to_all() -> None:
     """An answer that nobody waits for changes nothing."""
     member = leader_of(rules_of(), B)
-    assert member.feed(CommandFinished(99, FAILED)) == ()
+    assert member.feed(ActionFinished(99, FAILED)) == ()
 
 
 @pytest.mark.parametrize(("planned", "cause"), [(True, Cause.HANDOVER), (False, Cause.FOLLOWS)])
 def test_leader_change(planned: bool, cause: Cause) -> None:
     """Every member is told of a new leader, once: who led before, whether it left as planned."""
-    member = Member(rules_with(CommandKind.ON_LEADER_CHANGE))
+    member = Member(rules_with(ActionKind.ON_LEADER_CHANGE))
     (run,) = of(member.follow(B, 65), Run)
     assert (run.cause, run.old, run.new) == (Cause.FOLLOWS, None, B)
     assert not of(member.follow(B, 65), Run)
@@ -322,7 +322,7 @@ def test_leader_change(planned: bool, cause: Cause) -> None:
 
 def test_of_many_changes_the_last_is_told() -> None:
     """While a hook hangs changes do not pile up."""
-    member = Member(rules_with(CommandKind.ON_LEADER_CHANGE))
+    member = Member(rules_with(ActionKind.ON_LEADER_CHANGE))
     for leader, term in ((B, 65), (C, 66), (B, 129)):
         member.follow(leader, term)
         member.hear(leader, Resign(proof_of(leader, term), None, "stop"))
@@ -342,12 +342,12 @@ def probe(member: Member, outcome: Outcome, because: str = "exit code 1") -> tup
         assert member.now < 600_000, "no probe comes"
         told += member.wait(100)
         ack(member, B)
-    return told + member.feed(CommandFinished(member.state.check.id, outcome, because))
+    return told + member.feed(ActionFinished(member.state.check.id, outcome, because))
 
 
 def checked(**changes: Any) -> Member:
     fast: dict[str, Any] = {"check_interval_ms": Millis(1000), "start_grace_ms": Millis(0)}
-    return running_with(CommandKind.CHECK, **{**fast, **changes})
+    return running_with(ActionKind.CHECK, **{**fast, **changes})
 
 
 def test_a_probe_that_outlives_the_tree_is_cancelled_after_the_resignation() -> None:
@@ -442,7 +442,7 @@ def test_probe_while_leaving() -> None:
         member.wait(100)
         ack(member, B)
     member.feed(Shutdown("SIGTERM"))
-    assert not of(member.feed(CommandFinished(member.state.check.id, FAILED)), EndRun)
+    assert not of(member.feed(ActionFinished(member.state.check.id, FAILED)), EndRun)
     assert not begins(member.wait(1500))
 
 
@@ -454,22 +454,22 @@ def test_probe_of_a_dead_tree_is_cancelled() -> None:
         ack(member, B)
     running = member.state.check.id
     assert [cancel.id for cancel in of(tree(member, ControlleeState.STOPPED), Cancel)] == [running]
-    member.feed(CommandFinished(running, FAILED))
+    member.feed(ActionFinished(running, FAILED))
     assert member.state.check.failures == 0
 
 
 # --- the fence command ---
 
 
-def fencing(*, errands: tuple[CommandKind, ...] = (CommandKind.FENCE,)) -> Member:
+def fencing(*, actions: tuple[ActionKind, ...] = (ActionKind.FENCE,)) -> Member:
     """Mode none: B followed A, which fell silent; C grants."""
-    rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), errands=errands)
+    rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), actions=actions)
     member = Member(rules)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     while member.state.candidacy is None:
         member.wait(50)
-        member.hear(C, Report(standing()))
+        member.hear(C, Report(peer_state()))
     grant(member)
     return member
 
@@ -477,7 +477,7 @@ def fencing(*, errands: tuple[CommandKind, ...] = (CommandKind.FENCE,)) -> Membe
 def grant(member: Member) -> tuple[Effect, ...]:
     candidacy = member.state.candidacy
     assert candidacy is not None
-    return member.hear(C, PreVoteReply(candidacy.since, None, standing()))
+    return member.hear(C, PreVoteReply(candidacy.since, None, peer_state()))
 
 
 def phase(member: Member) -> Phase | None:
@@ -493,18 +493,18 @@ def test_fence_before_the_vote() -> None:
     member.hear(A, Goodbye("clean stop"))
     member.wait(5000)
     assert phase(member) is Phase.FENCE
-    member.hear(C, Report(standing()))
-    told = member.feed(CommandFinished(fence, DONE))
+    member.hear(C, Report(peer_state()))
+    told = member.feed(ActionFinished(fence, DONE))
     assert "cm1:51450 is fenced" in reasons(told)
     assert phase(member) is Phase.PREVOTE
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     grant(member)
     assert phase(member) is Phase.VOTE
 
 
 def test_without_a_fence_command_nothing_waits() -> None:
     """The grants of the pre-vote lead to the vote at once."""
-    assert phase(fencing(errands=())) is Phase.VOTE
+    assert phase(fencing(actions=())) is Phase.VOTE
 
 
 def test_a_fence_that_fails_puts_the_take_over_off() -> None:
@@ -512,14 +512,14 @@ def test_a_fence_that_fails_puts_the_take_over_off() -> None:
     member = fencing()
     for wait in (2, 4):
         assert member.state.candidacy
-        told = member.feed(CommandFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
+        told = member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
         assert f"tried again in {wait:.1f} s" in reasons(told)
         assert member.role() is Role.PASSIVE
         member.wait(wait * 1000 - 10)
         assert member.role() is Role.PASSIVE
         while phase(member) is not Phase.FENCE:
             member.wait(20)
-            member.hear(C, Report(standing()))
+            member.hear(C, Report(peer_state()))
             if phase(member) is Phase.PREVOTE:
                 grant(member)
 
@@ -528,8 +528,8 @@ def test_a_fence_that_failed_is_not_hurried() -> None:
     """A junior asks for votes: we object, as the senior, and go on waiting."""
     member = fencing()
     assert member.state.candidacy
-    member.feed(CommandFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
-    (answer,) = sent(member.hear(C, PreVote(Millis(1), None, None, standing())), PreVoteReply, C)
+    member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
+    (answer,) = sent(member.hear(C, PreVote(Millis(1), None, None, peer_state())), PreVoteReply, C)
     assert answer.refusal is VoteDenial.HIGHER_PRIORITY
     assert member.role() is Role.PASSIVE
 
@@ -546,26 +546,26 @@ def test_a_leader_that_is_back_and_runs_nothing_is_not_fenced() -> None:
     member = fencing()
     candidacy = member.state.candidacy
     assert candidacy
-    member.feed(CommandFinished(candidacy.fence_id, FAILED, "exit code 1"))
+    member.feed(ActionFinished(candidacy.fence_id, FAILED, "exit code 1"))
     while phase(member) is not Phase.VOTE:
         member.wait(20)
-        member.hear(A, Report(standing()))
-        member.hear(C, Report(standing()))
+        member.hear(A, Report(peer_state()))
+        member.hear(C, Report(peer_state()))
         assert phase(member) is not Phase.FENCE
         if phase(member) is Phase.PREVOTE:
             assert member.state.candidacy
             for peer in (A, C):
-                member.hear(peer, PreVoteReply(member.state.candidacy.since, None, standing()))
+                member.hear(peer, PreVoteReply(member.state.candidacy.since, None, peer_state()))
 
 
 def test_released_by_proof_needs_no_fence() -> None:
     """A leader that resigned, or whose death is proven, is not fenced."""
-    rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), errands=(CommandKind.FENCE,))
+    rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), actions=(ActionKind.FENCE,))
     member = Member(rules)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     member.wait(2900)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     told = member.hear(A, Resign(proof_of(A, 64), B, "drained"))
     assert phase(member) is Phase.VOTE
     assert not begins(told)
@@ -573,16 +573,14 @@ def test_released_by_proof_needs_no_fence() -> None:
 
 def test_post_stop_waits_behind_a_hook_that_runs() -> None:
     """Resign comes after HAD_POST_STOP, not after what ran before it; news come last."""
-    member = leader_with(
-        CommandKind.POST_STOP, CommandKind.POST_START, CommandKind.ON_LEADER_CHANGE
-    )
+    member = leader_with(ActionKind.POST_STOP, ActionKind.POST_START, ActionKind.ON_LEADER_CHANGE)
     tree(member, ControlleeState.RUNNING, pid=7)
     ack(member, B)
-    assert runs_now(member) is CommandKind.POST_START
+    assert runs_now(member) is ActionKind.POST_START
     member.feed(Handover(1, B, "an upgrade"))
     assert not begins(dead(member))
     told = ended(member, DONE)
-    assert begins(told) == [CommandKind.POST_STOP]
+    assert begins(told) == [ActionKind.POST_STOP]
     assert not sent(told, Resign)
     told = ended(member, DONE)
     assert sent(told, Resign)
@@ -594,7 +592,7 @@ def test_explains_the_fence() -> None:
     told = explain(member.rules, member.state, member.now)
     assert "waits for HAD_FENCE_COMMAND to fence the silent cm1:51450" in map(because, told)
     assert member.state.candidacy
-    member.feed(CommandFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
+    member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
     for _ in range(2):  # While it waits, and when it asks the silent leader again.
         told = explain(member.rules, member.state, member.now)
         assert "HAD_FENCE_COMMAND failed, 1 in a row: no take-over from cm1:51450" in [
@@ -618,20 +616,20 @@ def test_hands_and_words() -> None:
     hands: Any = Recorder()
     effects = (
         EndRun(Term(7), "it hangs"),
-        Run(1, CommandKind.CHECK, Term(7), Cause.BOOT),
+        Run(1, ActionKind.CHECK, Term(7), Cause.BOOT),
         Cancel(1),
     )
     carry_out(effects, hands)
     assert hands.did == [
         "end_tree: ends the scheduler, term 7 goes on: it hangs",
-        "run_errand: runs CHECK",
+        "run_action: runs CHECK",
         "cancel: kills its command 1",
     ]
 
 
 def test_mode_none_who_stays_after_a_split_says_again_that_it_leads() -> None:
     """The other side's HAD_ON_LEADER_CHANGE may have moved an address away; told once."""
-    rules = replace(rules_of(arbitration=Arbitration.NONE), errands=(CommandKind.ON_LEADER_CHANGE,))
+    rules = replace(rules_of(arbitration=Arbitration.NONE), actions=(ActionKind.ON_LEADER_CHANGE,))
     member = leader_of(rules, B, C)
     assert of(member.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1)), Run)
     ended(member, DONE)
@@ -662,23 +660,23 @@ def test_a_restart_ends_the_controllee_and_starts_it_in_the_same_leadership() ->
 
 
 def test_a_restart_waits_for_the_hook_before_a_stop() -> None:
-    member = running_with(CommandKind.PRE_STOP)
-    assert begins(restart(member)) == [CommandKind.PRE_STOP]
+    member = running_with(ActionKind.PRE_STOP)
+    assert begins(restart(member)) == [ActionKind.PRE_STOP]
     assert of(ended(member, DONE), EndRun)
 
 
 def test_a_controllee_that_ends_while_the_hook_runs_is_not_ended_again() -> None:
-    member = running_with(CommandKind.PRE_STOP)
+    member = running_with(ActionKind.PRE_STOP)
     restart(member)
     running = member.state.hooks.running
     tree(member, ControlleeState.STOPPED)
     assert running is not None
-    assert not of(member.feed(CommandFinished(running.id, DONE, "")), EndRun)
+    assert not of(member.feed(ActionFinished(running.id, DONE, "")), EndRun)
 
 
 def test_a_hook_that_ends_the_scheduler_for_its_restart_causes_no_failure() -> None:
     """Some schedulers are stopped by a command of their own, which runs as a part of that hook."""
-    member = running_with(CommandKind.PRE_STOP)
+    member = running_with(ActionKind.PRE_STOP)
     restart(member)
     assert "ended for its restart" in reasons(tree(member, ControlleeState.STOPPED))
     assert not member.state.exits
@@ -711,7 +709,7 @@ def test_why_nothing_is_restarted() -> None:
 
 def test_who_finds_a_foreign_controllee_does_not_stand() -> None:
     member = Member(rules_of())
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:
         member.wait(100)
     told = member.feed(ForeignControllee("pid 9 runs condor_negotiator"))

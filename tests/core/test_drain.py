@@ -4,9 +4,9 @@ from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Drain, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, Report, StateReply
-from hadelect.core.queries import standing_of
+from hadelect.core.queries import peer_state_of
 from hadelect.core.vocabulary import Hold, Millis, Role, Term
-from tests.core.member import A, B, C, Member, leader_of, of, rules_of, sent, standing
+from tests.core.member import A, B, C, Member, leader_of, of, peer_state, rules_of, sent
 from tests.core.test_pool_config import config_of
 
 DRAIN = Drain(1, drained=True, because="kernel")
@@ -18,15 +18,15 @@ def asking(*others):
     member = Member(rules_of(B))
     member.follow(A, 64)
     for name in others:
-        member.hear(name, Report(standing()))
+        member.hear(name, Report(peer_state()))
     told = member.feed(DRAIN)
     assert not of(told, Answer)
-    assert [asked.standing.drained for asked in sent(told, AskState, A)] == [True]
+    assert [asked.peer_state.drained for asked in sent(told, AskState, A)] == [True]
     return member
 
 
 def reply(member, name, **says):
-    return of(member.hear(name, StateReply(member.now, standing(**says))), Answer)
+    return of(member.hear(name, StateReply(member.now, peer_state(**says))), Answer)
 
 
 def test_it_is_drained_when_the_leader_stays():
@@ -40,7 +40,7 @@ def test_it_refuses_when_the_leader_is_being_drained_too():
     (answer,) = reply(member, A, **LEADS, drained=True)
     assert not answer.ok
     assert f"no other member could lead (drained, stopping or in trouble: {A})" in answer.text
-    assert not standing_of(member.rules, member.state, member.now).drained
+    assert not peer_state_of(member.rules, member.state, member.now).drained
 
 
 def test_a_third_head_that_could_lead_is_enough():
@@ -51,7 +51,7 @@ def test_a_third_head_that_could_lead_is_enough():
 
 def test_an_answer_to_an_earlier_question_decides_nothing():
     member = asking()
-    assert not of(member.hear(A, StateReply(Millis(99), standing(**LEADS))), Answer)
+    assert not of(member.hear(A, StateReply(Millis(99), peer_state(**LEADS))), Answer)
 
 
 def test_a_member_of_an_earlier_release_never_answers():
@@ -67,8 +67,8 @@ def test_a_second_order_meanwhile_is_refused():
 
 def test_the_question_is_answered_with_the_present_state():
     member = asking()
-    (answer,) = sent(member.hear(C, AskState(Millis(7), standing())), StateReply, C)
-    assert (answer.round, answer.standing.drained) == (7, True)
+    (answer,) = sent(member.hear(C, AskState(Millis(7), peer_state())), StateReply, C)
+    assert (answer.round, answer.peer_state.drained) == (7, True)
 
 
 def test_a_leader_that_only_others_hear_is_enough():
@@ -77,7 +77,7 @@ def test_a_leader_that_only_others_hear_is_enough():
     follows = {"term": Term(64), "leader": A, "known_term": Term(64), "drained": True}
     for _ in range(20):
         member.wait(500)
-        member.hear(C, Report(standing(**follows)))
+        member.hear(C, Report(peer_state(**follows)))
     member.feed(DRAIN)
     assert reply(member, C, **follows)[0].ok
 
@@ -94,5 +94,5 @@ def test_it_refuses_while_the_leader_is_being_stopped():
     leader = leader_of(rules_of(members=(A, B)), B)
     leader.feed(Shutdown("SIGTERM"))
     member = asking()
-    says = standing_of(leader.rules, leader.state, leader.now)
+    says = peer_state_of(leader.rules, leader.state, leader.now)
     assert not of(member.hear(A, StateReply(member.now, says)), Answer)[0].ok

@@ -53,10 +53,10 @@ from tests.core.member import (
     ack,
     hash_of,
     leader_of,
+    peer_state,
     proof_of,
     rules_of,
     say_alive,
-    standing,
     with_peer,
 )
 
@@ -89,7 +89,7 @@ def runs(member: Member) -> None:
 def follower(me: Name = B, **options: object) -> Member:
     """Follows cm1, which it heard 400 ms ago."""
     member = Member(rules_of(me, **options))  # type: ignore[arg-type]
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     member.wait(400)
     return member
@@ -133,7 +133,7 @@ def test_a_healthy_leader() -> None:
 def test_a_leader_whose_failover_is_held_back() -> None:
     """Nobody fit, too few voters: each is said, first."""
     member = leader_of(rules_of(), B, C)
-    unfit = standing(fit=False, unfit_because="the state directory does not take writes")
+    unfit = peer_state(fit=False, unfit_because="the state directory does not take writes")
     member.wait(2000)
     ack(member, B)
     member.hear(B, Report(unfit))
@@ -161,7 +161,7 @@ def test_a_leader_with_trouble_of_its_own() -> None:
     assert any(line.startswith("ends of NEGOTIATOR within 300 s: 2; at 3") for line in said)
     assert any(line.endswith("it stays fit and tries again") for line in said)
     assert Topic.ACKS not in topics(member)  # Arbitration none counts none.
-    higher = standing(leader=A, term=member.state.term, known_term=Term(640))
+    higher = peer_state(leader=A, term=member.state.term, known_term=Term(640))
     ack(member, B, known_term=higher.known_term)
     assert Topic.HIGHER_TERM in topics(member)
     runs(member)
@@ -177,10 +177,10 @@ def test_a_leader_with_trouble_of_its_own() -> None:
 def test_two_leaders_are_the_first_thing_that_is_said() -> None:
     """By a leader, by a follower, by a witness."""
     member = leader_of(rules_of(A, Arbitration.NONE), B, C)
-    member.hear(B, Report(standing(Role.LEADER, leader=B, term=Term(65), hears=(A,))))
+    member.hear(B, Report(peer_state(Role.LEADER, leader=B, term=Term(65), hears=(A,))))
     assert lines(member)[1] == "! 2 members say that they lead: cm1:51450, cm2:51450"
     other = follower(C)
-    other.hear(B, Report(standing(Role.LEADER, leader=B, term=Term(65))))
+    other.hear(B, Report(peer_state(Role.LEADER, leader=B, term=Term(65))))
     assert Topic.TWO_LEADERS in topics(other)
 
 
@@ -250,12 +250,12 @@ def test_an_unfit_member_says_how_much_longer() -> None:
 def test_silence_the_turn_and_the_questions() -> None:
     """Seniors first, then probes, pre-vote, votes: grants, refusals and their reasons."""
     member = follower(C)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert "others that could lead go first: cm2:51450" in lines(member)
     member.wait(2450)
     assert "asks the silent cm1:51450 once more, question 1 of 3" in lines(member)
     member.wait(150)
-    member.hear(B, Report(standing(leader=A, term=Term(64), leader_heard_ms=Millis(5000))))
+    member.hear(B, Report(peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(5000))))
     while member.state.role is Role.PASSIVE:
         assert member.state.stand_at is None or Topic.STANDS_AT in topics(member)
         member.wait(10)
@@ -265,14 +265,14 @@ def test_silence_the_turn_and_the_questions() -> None:
     assert "! cm2:51450 follows cm1:51450 (term 64) and votes for nobody else" in lines(member)
     candidacy = member.state.candidacy
     assert candidacy is not None
-    member.hear(B, PreVoteReply(candidacy.since, None, standing()))
+    member.hear(B, PreVoteReply(candidacy.since, None, peer_state()))
     said = lines(member)
     assert f"asks for votes in term {member.state.candidacy.term}" in said  # type: ignore[union-attr]
     assert "! its own vote is not on its disk yet" in said
     assert "! has 0 of 2 votes: nobody" in said
     member.feed(Persisted(member.state.record.serial))
     term = member.state.candidacy.term  # type: ignore[union-attr]
-    member.hear(B, Refused(term, VoteDenial.MUTE, standing(vote_embargoed=True)))
+    member.hear(B, Refused(term, VoteDenial.MUTE, peer_state(vote_embargoed=True)))
     assert any(
         "! cm2:51450 refuses: its vote does not count yet after a first start" in line
         for line in lines(member)
@@ -284,9 +284,9 @@ def test_silence_the_turn_and_the_questions() -> None:
 def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
     """The number needed is that of those it reaches, and it."""
     member = Member(rules_of(A, Arbitration.NONE))
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(3100)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     while member.state.role is not Role.ELECTION:
         member.wait(10)
     assert "! has 1 of 2 votes: cm1:51450" in lines(member)
@@ -297,15 +297,15 @@ def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
 def test_enough_grants_hold_nothing_back() -> None:
     """Only an objection keeps the round open: the grants are no hindrance."""
     member = Member(rules_of(B))
-    member.hear(A, Report(standing()))
-    member.hear(C, Report(standing()))
+    member.hear(A, Report(peer_state()))
+    member.hear(C, Report(peer_state()))
     member.wait(3400)
     while member.state.role is not Role.ELECTION:
         member.wait(10)
     candidacy = member.state.candidacy
     assert candidacy is not None
-    member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, standing()))
-    member.hear(C, PreVoteReply(candidacy.since, None, standing()))
+    member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state()))
+    member.hear(C, PreVoteReply(candidacy.since, None, peer_state()))
     assert "has 2 of 2 votes: cm2:51450, cm3:51450" in lines(member)
     assert any("objects once" in line for line in lines(member))
 
@@ -320,7 +320,7 @@ def test_no_majority() -> None:
 def test_a_leader_that_only_others_hear() -> None:
     """A chain: the leader is known by hearsay."""
     member = Member(rules_of(C))
-    heard = standing(leader=A, term=Term(64), leader_heard_ms=Millis(100))
+    heard = peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(100))
     member.wait(1000)
     member.hear(B, Report(heard))
     assert lines(member)[0] == "cm3:51450 does not lead: others hear cm1:51450 lead term 64"
@@ -337,7 +337,7 @@ def test_a_busy_member_says_that_it_waits_longer() -> None:
 def test_a_vote_holds_back_until_its_time() -> None:
     """Who voted for a candidate that never won says to whom it owes silence, and how long."""
     member = follower(C)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.feed(DeathNotice(proof_of(A, 64)))
     ask = VoteRequest(Term(65), Millis(5), Millis(3000), hash_of("x"), None)
     member.hear(B, ask)
@@ -357,12 +357,12 @@ def test_the_peers() -> None:
     said = lines(member)
     assert any(line.startswith("cm2:51450 is gone") for line in said)
     assert "refuses cm4:51450: HAD_POOL is 'x' here and 'y' there" in said
-    quiet = standing(drained=True)
+    quiet = peer_state(drained=True)
     member.feed(Received(B, Report(quiet)))
     assert any("cm2:51450 could not lead: drained until" in line for line in lines(member))
-    member.feed(Received(B, Report(standing(fit=False))))
+    member.feed(Received(B, Report(peer_state(fit=False))))
     assert "cm2:51450 could not lead: it is not fit" in lines(member)
-    nothing = replace(member.state.peer(B), standing=None)
+    nothing = replace(member.state.peer(B), peer_state=None)
     member.state = with_peer(member.state, nothing)
     assert not any("cm2" in line for line in lines(member))  # Reached; nothing known of it.
 
@@ -396,7 +396,7 @@ def test_a_witness() -> None:
     assert lines(member)[1] == "! a witness votes and never leads"
     assert Topic.PRIORITY not in topics(member)
     knows = follower(B, witnesses=(D,))
-    knows.hear(D, Report(standing(fit=False, unfit_because="a witness never leads")))
+    knows.hear(D, Report(peer_state(fit=False, unfit_because="a witness never leads")))
     assert Topic.PEER_COULD_NOT_LEAD not in topics(knows)
     assert of_peer(follower(B, witnesses=(D,)), D)[:3] == [
         "cm4:51450 did not answer, and cm2:51450 has not heard it since it started",
@@ -409,7 +409,7 @@ def test_a_witness() -> None:
 def test_a_peer_that_does_not_answer(leads: bool) -> None:
     """What is known of it, by whom, how old that is, and who leads instead."""
     member = leader_of(rules_of(), B, C) if leads else follower()
-    member.hear(C, Report(standing(fit=False, unfit_because="disk full")))
+    member.hear(C, Report(peer_state(fit=False, unfit_because="disk full")))
     member.wait(200)
     said = of_peer(member, C)
     me = member.rules.me
@@ -438,9 +438,9 @@ def test_how_many_more_failures_the_pool_survives() -> None:
     """With the members that are up, fit and not drained now, whatever the configuration allows."""
     member = leader_of(rules_of(), B, C)
     assert failures_left(member.rules, member.state, member.now) == 1
-    member.hear(C, Report(standing(drained=True)))
+    member.hear(C, Report(peer_state(drained=True)))
     assert failures_left(member.rules, member.state, member.now) == 1
-    member.hear(B, Report(standing(drained=True)))
+    member.hear(B, Report(peer_state(drained=True)))
     assert failures_left(member.rules, member.state, member.now) == 0
     member.wait(10_000)
     assert failures_left(member.rules, member.state, member.now) == 0
@@ -469,14 +469,14 @@ def test_a_mute_voter_is_no_reserve() -> None:
     member = leader_of(rules_of(), B, C)
     mute = replace(member.state, embargo_until=Millis(member.now + 1))
     assert failures_left(member.rules, mute, member.now) == 0
-    member.hear(C, Report(standing(vote_embargoed=True)))
+    member.hear(C, Report(peer_state(vote_embargoed=True)))
     assert failures_left(member.rules, member.state, member.now) == 0
 
 
 def test_a_pause_is_not_repeated_for_each_peer() -> None:
     """It says nothing about that peer."""
     member = leader_of(rules_of(), B, C)
-    member.hear(C, Report(standing(fit=False, unfit_because=f"paused: {A} keeps the scheduler")))
+    member.hear(C, Report(peer_state(fit=False, unfit_because=f"paused: {A} keeps the scheduler")))
     paused = replace(member.rules, hold=Hold(A, is_pause=True, because="work", since=0, until=0))
     told = explain(paused, member.state, member.now)
     assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in told]

@@ -1,12 +1,12 @@
 """What is explained of replicated state: one's own copy, what a start waits for, who is behind."""
 
-from hadelect.core.events import CommandFinished, ControlleeChanged, Handover, ReplicaChanged
+from hadelect.core.events import ActionFinished, ControlleeChanged, Handover, ReplicaChanged
 from hadelect.core.messages import Report
 from hadelect.core.replication.versions import Replica
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
-from tests.core.member import A, B, D, Member, leader_of, rules_of, standing
+from tests.core.member import A, B, D, Member, leader_of, peer_state, rules_of
 from tests.core.test_replica_gate import RULES, copy_of, elected, running, standby
 
 
@@ -34,7 +34,7 @@ def test_a_leader_says_what_its_start_waits_for() -> None:
     waits = "! NEGOTIATOR does not start yet: waits for state 64.6 from cm2:51450, here is 64.5"
     assert waits in lines(member)
     assert member.state.gate.run is not None
-    member.feed(CommandFinished(member.state.gate.run.id, Outcome.FAILED, "64.6 is out of reach"))
+    member.feed(ActionFinished(member.state.gate.run.id, Outcome.FAILED, "64.6 is out of reach"))
     assert "! NEGOTIATOR does not start yet: 64.6 is out of reach" in lines(member)
 
 
@@ -50,7 +50,7 @@ def test_a_peer_that_is_behind_holds_a_planned_move_back() -> None:
     late = copy_of(4, lag_ms=Millis(RULES.max_lag_ms + 1000))
     member = running(copy_of(5), said=copy_of(5))
     assert not any(line.startswith(f"! {B}'s copy") for line in lines(member))
-    member.hear(B, Report(standing(replica=late)))
+    member.hear(B, Report(peer_state(replica=late)))
     behind = (RULES.max_lag_ms + 1000) / 1000
     assert f"! {B}'s copy of the state is 64.4, {behind:.1f} s behind" in lines(member)
 

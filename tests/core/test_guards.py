@@ -12,7 +12,18 @@ from hadelect.core.messages import AliveAck, DeathProof, Resign
 from hadelect.core.queries import obstacle
 from hadelect.core.state import Promise
 from hadelect.core.vocabulary import Millis, Role, Term
-from tests.core.member import SECRETS, A, B, C, Member, leader_of, of, proof_of, rules_of, standing
+from tests.core.member import (
+    SECRETS,
+    A,
+    B,
+    C,
+    Member,
+    leader_of,
+    of,
+    peer_state,
+    proof_of,
+    rules_of,
+)
 
 FORGED = "11" * 32
 
@@ -64,7 +75,7 @@ def test_an_ack_that_was_under_way_for_long_is_worth_as_much_less() -> None:
     leader.wait(500)
     sent_at = leader.now
     leader.wait(400)
-    follows = standing(term=leader.state.term, leader=A)
+    follows = peer_state(term=leader.state.term, leader=A)
     (extend,) = of(
         leader.hear(B, AliveAck(leader.state.term, sent_at, Millis(3000), follows)), Extend
     )

@@ -3,13 +3,13 @@
 from hadelect.core.events import Drain, Handover, ReplicaChanged, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report
-from hadelect.core.queries import seniors_ahead, standing_of
+from hadelect.core.queries import peer_state_of, seniors_ahead
 from hadelect.core.replication.events import Warned
 from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
-from tests.core.member import B, C, Member, sent, standing
+from tests.core.member import B, C, Member, peer_state, sent
 from tests.core.replication.test_saving import stopped
 from tests.core.test_replica_gate import RULES, copy_of, refusal, running, standby
 
@@ -62,15 +62,15 @@ def test_sigterm_is_not_refused() -> None:
 
 def test_a_move_goes_past_a_hindered_standby() -> None:
     hindered, member = standby(HINDERED), running(copy_of(5))
-    says = standing_of(hindered.rules, hindered.state, hindered.now).unready_because
-    member.hear(B, Report(standing(replica=HINDERED, unready_because=says)))
-    member.hear(C, Report(standing(replica=copy_of(5))))
+    says = peer_state_of(hindered.rules, hindered.state, hindered.now).unready_because
+    member.hear(B, Report(peer_state(replica=HINDERED, unready_because=says)))
+    member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert successor(member.rules, member.state) == C
 
 
 def test_a_hindered_member_stands_last_and_says_so() -> None:
     member = standby(copy_of(5))
-    member.hear(C, Report(standing(replica=copy_of(5))))
+    member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert seniors_ahead(member.rules, member.state, B, member.now) == 0
     member.feed(ReplicaChanged(HINDERED))
     assert seniors_ahead(member.rules, member.state, B, member.now) == 1

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.effects import Answer, Extend, Record, Run, Start
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     Drain,
     ForeignControllee,
@@ -24,8 +24,8 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
+    ActionKind,
     Arbitration,
-    CommandKind,
     ControlleeState,
     Hold,
     Outcome,
@@ -39,10 +39,10 @@ from tests.core.member import (
     Member,
     ack,
     of,
+    peer_state,
     reasons,
     rules_of,
     say_alive,
-    standing,
     with_peer,
 )
 from tests.core.test_pool_config import agree, agreed, config_of
@@ -68,7 +68,7 @@ def holding(hold, **options):
 
 
 def resume(leader):
-    leader.hear(B, Report(standing()))
+    leader.hear(B, Report(peer_state()))
     leader.feed(HoldPool(2, None, "done"))
     return agree(leader, B, C)
 
@@ -132,7 +132,7 @@ def test_a_paused_scheduler_that_cannot_be_started_costs_nobody_the_lead():
 
 
 def test_a_pause_stops_the_probe_and_its_end_begins_it_again():
-    leader = agreed(replace(rules_of(), errands=(CommandKind.CHECK,)), B, C)
+    leader = agreed(replace(rules_of(), actions=(ActionKind.CHECK,)), B, C)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
     assert of(leader.wait(10), Run)
     leader.feed(HoldPool(1, PAUSE, "an operator asks"))
@@ -142,7 +142,7 @@ def test_a_pause_stops_the_probe_and_its_end_begins_it_again():
 
 
 def test_a_disable_and_its_end_leave_the_probe_as_it_is():
-    leader = holding(DISABLE, errands=(CommandKind.CHECK,))
+    leader = holding(DISABLE, actions=(ActionKind.CHECK,))
     grace_until = leader.state.check.grace_until
     leader.wait(100)
     resume(leader)
@@ -150,7 +150,7 @@ def test_a_disable_and_its_end_leave_the_probe_as_it_is():
 
 
 def test_a_scheduler_that_starts_in_a_pause_is_not_probed():
-    leader = holding(PAUSE, errands=(CommandKind.CHECK,))
+    leader = holding(PAUSE, actions=(ActionKind.CHECK,))
     term = leader.state.term
     leader.feed(ControlleeChanged(term, ControlleeState.STOPPED, because="killed"))
     leader.feed(Restart(5, "again"))
@@ -171,20 +171,20 @@ def test_without_high_availability_the_scheduler_is_restarted_for_ever():
 
 
 def test_a_veto_without_high_availability_is_asked_again():
-    rules = replace(rules_of(), errands=(CommandKind.PRE_START,))
+    rules = replace(rules_of(), actions=(ActionKind.PRE_START,))
     member = Member(rules, Record(config=held_by(DISABLE, A, B, C)))
     told = member.wait(4000) + member.feed(Persisted(member.state.record.serial))
     asked = of(told, Run)[0]
-    member.feed(CommandFinished(asked.id, Outcome.FAILED, "not yet"))
+    member.feed(ActionFinished(asked.id, Outcome.FAILED, "not yet"))
     assert member.role() is Role.LEADER
     assert of(member.wait(5000), Run)
 
 
 def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
     member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C), clean=True))
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert member.role() is Role.PASSIVE
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(1)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
@@ -201,7 +201,7 @@ def test_the_holder_that_restarts_alone_leads_after_it_has_listened():
 
 def test_the_holder_that_boots_alone_waits_like_a_member_without_memory():
     member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C)), current=False)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
     member.wait(1000)
@@ -250,14 +250,14 @@ def test_others_go_on_without_a_holder_that_is_lost():
     other = Member(replace(rules_of(), me=B), Record(config=held_by(PAUSE, A, B, C)))
     assert "may still run: ask again in 15 s" in refused(other, HoldPool(1, None, "why", lost=A))
     assert f"{A} keeps the scheduler, not {C}" in refused(other, HoldPool(1, None, "why", lost=C))
-    other.hear(A, Report(standing()))
+    other.hear(A, Report(peer_state()))
     assert "it is not lost" in refused(other, HoldPool(1, None, "why", lost=A))
     other.wait(2 * LONGEST_LEASE_MS)
     assert "too few members answer" in refused(other, HoldPool(1, None, "why", lost=A))
-    other.hear(C, Report(standing(term=64, leader=A)))
+    other.hear(C, Report(peer_state(term=64, leader=A)))
     assert f"others hear that {A} leads" in refused(other, HoldPool(1, None, "why", lost=A))
     other.wait(4000)
-    other.hear(C, Report(standing()))
+    other.hear(C, Report(peer_state()))
     told = other.feed(HoldPool(1, None, "its board has burnt", lost=A))
     assert of(told, Answer)[0].ok
     assert other.state.record.config.now.hold is None
@@ -278,7 +278,7 @@ def test_the_end_of_a_hold_that_was_changing_members_keeps_both_lists():
     config = replace(config, before=replace(config_of(A, B, C).now, hold=PAUSE))
     other = Member(replace(rules_of(), me=B), Record(config=config))
     other.wait(2 * LONGEST_LEASE_MS)
-    other.hear(C, Report(standing()))
+    other.hear(C, Report(peer_state()))
     other.feed(HoldPool(1, None, "burnt", lost=A))
     assert other.state.record.config.before == config_of(A, B, C).now
 
@@ -329,7 +329,7 @@ def test_a_paused_holder_that_boots_asks_a_majority():
     member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C)), current=False)
     member.wait(10 * LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(1000)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
@@ -341,7 +341,7 @@ def test_a_member_that_is_refused_does_not_keep_the_holder_away():
     member = Member(rules, Record(config=held_by(DISABLE, A, B, C), clean=True))
     other = Hello(replace(rules.identity, controllee="SCHEDD"), "1", "its life", Role.LEADER)
     member.feed(PeerRefused(C, "it has another scheduler", other))
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(4000)
     assert member.role() is not Role.PASSIVE
 

@@ -24,7 +24,19 @@ from hadelect.core.vocabulary import (
     ControlleeState,
     Role,
 )
-from tests.core.member import A, B, C, D, Member, ack, leader_of, of, rules_of, standing, with_peer
+from tests.core.member import (
+    A,
+    B,
+    C,
+    D,
+    Member,
+    ack,
+    leader_of,
+    of,
+    peer_state,
+    rules_of,
+    with_peer,
+)
 from tests.core.test_hold import DISABLE, MINUTE, PAUSE, held_by, holding, refused
 from tests.core.test_pool_config import agree, agreed, config_of
 
@@ -106,12 +118,12 @@ def confirms(member, name, **said):
     known = member.state.record.config.id
     told = member.feed(Persisted(member.state.record.serial))
     told += member.hear(name, HoldsConfig(known))
-    return told + member.hear(name, Report(standing(config=known, hears=(A,), **said)))
+    return told + member.hear(name, Report(peer_state(config=known, hears=(A,), **said)))
 
 
 def begun():
     member = leaderless()
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert not of(member.feed(HoldPool(1, DISABLE, "the server burnt")), Answer)
     return member
 
@@ -145,7 +157,7 @@ def test_it_ends_if_a_leader_was_elected_meanwhile():
 
 def test_it_begins_again_after_a_crash_between_its_steps():
     member = Member(rules_of(A, Arbitration.LOCK, (A, B)), begun().state.record)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.feed(HoldPool(2, DISABLE, "again"))
     assert answer_in(confirms(member, B)).ok
 
@@ -155,12 +167,12 @@ def test_what_is_refused_without_the_lock():
     assert "bring the file server back" in refused(member, order)
     assert "--lost is not possible" in refused(member, replace(order, absent=(B,)))
     assert "does not lead" in refused(member, HoldPool(1, PAUSE, "why"))
-    member.hear(B, Report(standing(Role.PRE)))
+    member.hear(B, Report(peer_state(Role.PRE)))
     assert "may still follow a leader" in refused(member, order)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.feed(PeerRefused(LOCK, "it is not there", lacks_state="/pbs is not mounted"))
     assert "/pbs is not mounted" in refused(member, order)
-    member.hear(LOCK, Report(standing()))
+    member.hear(LOCK, Report(peer_state()))
     assert "a leader can be elected" in refused(member, order)
     assert "no leader yet" in refused(Member(rules_of()), order)
 
@@ -176,7 +188,7 @@ def test_lost_members_that_might_lead():
     order = HoldPool(1, DISABLE, "why", absent=(B, C))
     assert "are a majority" in refused(leaderless(Arbitration.MAJORITY, (A, B, C)), order)
     member = leaderless(Arbitration.MAJORITY)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(5000)
     assert "ask again in 10 s" in refused(member, replace(order, absent=(B,)))
 
@@ -188,7 +200,7 @@ def test_a_holder_starts_nothing_where_the_state_is_not_mounted():
     member.feed(PeerRefused(LOCK, "it is not there", lacks_state="/pbs is not mounted"))
     ended = ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
     assert not of(member.feed(ended) + member.wait(5000), Start)
-    assert of(member.hear(LOCK, Report(standing())) + member.wait(1000), Start)
+    assert of(member.hear(LOCK, Report(peer_state())) + member.wait(1000), Start)
 
 
 # --- A hold that has ended ---
@@ -230,7 +242,7 @@ def test_a_holder_that_is_refused_as_a_double_runs_nothing():
     for _ in range(10):
         member.feed(refusal)
         assert not leads_soon(member)
-    member.hear(B, Report(standing()))  # The other one may not know yet that it is refused now.
+    member.hear(B, Report(peer_state()))  # The other one may not know yet that it is refused now.
     assert not leads_soon(member)
     member.wait(4000)
     assert leads_soon(member)
@@ -274,7 +286,7 @@ def test_a_removed_machine_goes_on_when_all_members_are_gone(mode):
     assert f"type this on {B}" in refused(member, ForcePool(1, (A,), "burnt"))
     if mode is Arbitration.LOCK:
         assert "HAD_LOCK_FILE must answer" in refused(member, ForcePool(1, (A, B), "burnt"))
-        member.hear(LOCK, Report(standing()))
+        member.hear(LOCK, Report(peer_state()))
     assert answer_in(member.feed(ForcePool(1, (A, B), "burnt"))).ok
     assert member.state.record.config.now.members == (C,)
 
@@ -291,7 +303,7 @@ def test_after_force_a_member_without_memory_waits_for_nobody_of_its_file():
     """It was removed, and has heard only one of the others."""
     member = Member(rules_of(C), None)
     member.hear(A, OffersConfig(config_of(A, B)))
-    member.hear(A, Report(standing(never_saw_leader=False, known_term=64)))
+    member.hear(A, Report(peer_state(never_saw_leader=False, known_term=64)))
     member.wait(2 * LONGEST_LEASE_MS)
     member.feed(ForcePool(1, (A, B), "burnt"))
     assert leads_soon(member)

@@ -67,12 +67,12 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     proof_of,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 
 NONE = Arbitration.NONE
@@ -107,7 +107,7 @@ def keep_leading(member: Member, length_ms: int, *peers: Name) -> tuple[object, 
             if isinstance(effect, Send) and isinstance(effect.message, Alive):
                 alive = effect.message
                 if effect.to in peers:
-                    follows = standing(term=alive.term, leader=member.rules.me)
+                    follows = peer_state(term=alive.term, leader=member.rules.me)
                     told += member.hear(
                         effect.to, AliveAck(alive.term, alive.sent_at, alive.lease_ms, follows)
                     )
@@ -137,7 +137,7 @@ def test_authority_counts_from_the_send_time_that_a_majority_acked(
     rules = rules_of(members=members)
     leading = LeaderState(Millis(0), Millis(0), "", Cause.SILENCE, longest_ms=Millis(3000))
     for name, at in zip(members[1:], acked, strict=False):
-        ack_ = AliveAck(Term(64), Millis(at), Millis(3000), standing())
+        ack_ = AliveAck(Term(64), Millis(at), Millis(3000), peer_state())
         leading = with_ack(rules, leading, name, ack_)
     until = majority_until(rules, leading.acked)
     assert (until if until > 0 else None) == ends
@@ -157,7 +157,7 @@ def test_an_ack_that_follows_another_does_not_count() -> None:
     member = leader_of(rules_of(), B, C)
     member.wait(500)
     assert not of(ack(member, B, leader=None), Extend)
-    follows = standing(term=member.state.term, leader=A)
+    follows = peer_state(term=member.state.term, leader=A)
     assert member.hear(B, AliveAck(Term(1), member.now, Millis(3000), follows)) == ()
     late = AliveAck(member.state.term, Millis(member.now + 1), Millis(3000), follows)
     assert member.hear(B, late) == ()
@@ -165,7 +165,7 @@ def test_an_ack_that_follows_another_does_not_count() -> None:
         member.hear(
             B,
             AliveAck(
-                member.state.term, member.now, Millis(3000), standing(leader=A, term=Term(9999))
+                member.state.term, member.now, Millis(3000), peer_state(leader=A, term=Term(9999))
             ),
         )
         == ()
@@ -198,7 +198,7 @@ def test_who_opens_a_stream_hears_at_once_how_we_are() -> None:
     """Of a new life it knows nothing: it would not wait for our turn to stand."""
     member = Member(rules_of())
     told = member.hear(B, Hello(member.rules.identity, "0.1.0", "x"))
-    assert [word.standing.fit for word in sent(told, Report, B)] == [True]
+    assert [word.peer_state.fit for word in sent(told, Report, B)] == [True]
     assert not sent(told, Report, C)
 
 
@@ -261,10 +261,10 @@ def test_mode_none_a_higher_term_that_nobody_leads_is_overtaken() -> None:
 def test_mode_none_a_leader_goes_above_the_terms_of_those_who_follow_nobody() -> None:
     """A leader that lost its memory has had its term before, and to the others it is over."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
-    assert not of(member.hear(B, Report(standing(known_term=Term(64)))), Persist)
-    assert of(member.hear(B, Report(standing(known_term=Term(65)))), Persist)
+    assert not of(member.hear(B, Report(peer_state(known_term=Term(64)))), Persist)
+    assert of(member.hear(B, Report(peer_state(known_term=Term(65)))), Persist)
     other = leader_of(rules_of(), B, C)
-    assert not of(other.hear(B, Report(standing(known_term=Term(65)))), Persist)
+    assert not of(other.hear(B, Report(peer_state(known_term=Term(65)))), Persist)
 
 
 def test_mode_none_a_term_above_the_rival_needs_no_new_one() -> None:
@@ -272,7 +272,7 @@ def test_mode_none_a_term_above_the_rival_needs_no_new_one() -> None:
     member = leader_of(rules_of(arbitration=NONE), B, C)
     told = member.follow(B, 1)
     assert not of(told, Persist)
-    assert sent(told, AliveAck)[0].standing.leader == A
+    assert sent(told, AliveAck)[0].peer_state.leader == A
 
 
 def test_mode_none_the_junior_of_two_leaders_stops_first_and_then_follows() -> None:
@@ -280,12 +280,12 @@ def test_mode_none_the_junior_of_two_leaders_stops_first_and_then_follows() -> N
     have read on waking what a dead leader said: it must have heard it again since.
     """
     member = leader_of(rules_of(B, NONE), C)
-    said = standing(term=Term(64), leader=A, leader_heard_ms=Millis(100))
-    stale = standing(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
+    said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100))
+    stale = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
     assert not of(member.hear(C, Report(stale)), EndLeadership)
     assert not of(member.hear(C, Report(said)), EndLeadership)
     member.wait(500)
-    old = standing(term=Term(64), leader=A, leader_heard_ms=Millis(600))
+    old = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(600))
     assert not of(member.hear(C, Report(old)), EndLeadership)
     told = member.hear(C, Report(said))
     assert of(told, EndLeadership)[0].kill
@@ -299,8 +299,8 @@ def test_mode_none_who_follows_a_later_leader_is_no_rival_whatever_a_third_membe
     itself may be one: only a third member can tell.
     """
     member = leader_of(rules_of(B, NONE), C)
-    late = Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
-    member.hear(A, Report(standing(term=Term(65), leader=B)))
+    late = Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
+    member.hear(A, Report(peer_state(term=Term(65), leader=B)))
     assert not of(member.hear(C, late), EndLeadership)
     member.wait(member.rules.lease_ms)
     assert not of(member.hear(C, late), EndLeadership)
@@ -311,7 +311,7 @@ def test_mode_none_who_follows_a_later_leader_is_no_rival_whatever_a_third_membe
 def test_mode_none_a_leader_that_is_no_member_is_no_reason_to_yield() -> None:
     """Whoever names it has another list: any entry of ours outranks it."""
     member = leader_of(rules_of(B, NONE), C)
-    stranger = Report(standing(term=Term(member.state.term + 64), leader=Name("cm9:51450")))
+    stranger = Report(peer_state(term=Term(member.state.term + 64), leader=Name("cm9:51450")))
     assert not of(member.hear(C, stranger), EndLeadership)
     assert member.role() is Role.LEADER
 
@@ -331,7 +331,7 @@ def test_mode_none_the_senior_yields_to_a_rival_that_is_deaf() -> None:
 def test_mode_none_a_third_member_that_follows_the_junior_moves_nobody() -> None:
     """It will hear the senior."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
-    said = standing(term=Term(65), leader=B, leader_heard_ms=Millis(0))
+    said = peer_state(term=Term(65), leader=B, leader_heard_ms=Millis(0))
     assert not of(member.hear(C, Report(said)), EndLeadership)
 
 
@@ -387,7 +387,7 @@ def test_the_last_fit_member_goes_on_trying() -> None:
     """A cooldown would only keep the pool without a scheduler. Who can lead gets the place."""
     leader = leader_of(rules_of(), B, C)
     for peer in (B, C):
-        leader.hear(peer, Report(standing(fit=False)))
+        leader.hear(peer, Report(peer_state(fit=False)))
     for pause in (2000, 2000):
         told = leader.feed(ended(64, exec_failed=True))
         assert "no other member could lead" in reasons(told)
@@ -396,7 +396,7 @@ def test_the_last_fit_member_goes_on_trying() -> None:
         for peer in (B, C):
             ack(leader, peer, fit=False)
         assert of(leader.wait(1), Start)
-    leader.hear(B, Report(standing()))
+    leader.hear(B, Report(peer_state()))
     assert of(leader.feed(ended(64, exec_failed=True)), EndLeadership)
 
 
@@ -406,7 +406,7 @@ def test_a_relapse_doubles_the_cooldown() -> None:
     cooldowns = []
     for _ in range(3):
         term = member.state.term
-        member.hear(B, Report(standing()))  # It could take over.
+        member.hear(B, Report(peer_state()))  # It could take over.
         member.feed(ended(term, exec_failed=True))
         member.feed(dead(term))
         assert member.state.fitness.until is not None
@@ -431,7 +431,7 @@ def test_an_operator_says_that_the_cause_is_repaired() -> None:
     member.wait(3000)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.feed(ended(member.state.term, exec_failed=True))
     assert member.state.fitness.until == member.now + 360_000
 
@@ -483,7 +483,7 @@ def test_a_tree_that_cannot_be_killed_keeps_its_leader_leading() -> None:
     assert of(told, Emit)[0].warning
     words = sent(keep_leading(member, 500, B), Alive)  # type: ignore[arg-type]
     assert words
-    assert not any(alive.standing.fit for alive in words)
+    assert not any(alive.peer_state.fit for alive in words)
     told = member.feed(dead(64))
     assert sent(told, Resign, C)
 
@@ -521,7 +521,7 @@ def test_a_frozen_supervisor_ends_the_leadership_without_a_secret() -> None:
     assert sent(told, Resign, B)[0].proof.secret == ""
     assert member.state.objected
     assert member.role() is Role.PASSIVE
-    assert "supervisor" in sent(member.wait(1500), Report)[0].standing.unfit_because
+    assert "supervisor" in sent(member.wait(1500), Report)[0].peer_state.unfit_because
     member.feed(SupervisorReady(hash_of("thawed")))
     assert member.state.secret_hash == hash_of("thawed")
 
@@ -741,7 +741,7 @@ def test_the_leader_hands_over_to_the_primary_only() -> None:
     asked = AskHandover(leader.state.term, "back")
     assert leader.hear(C, asked) == ()
     assert leader.hear(A, asked) == ()
-    leader.hear(A, Report(standing()))
+    leader.hear(A, Report(peer_state()))
     assert leader.hear(A, AskHandover(Term(3), "back")) == ()
     assert of(leader.hear(A, asked), EndLeadership)
     assert leader.hear(A, asked) == ()
@@ -764,7 +764,7 @@ def test_probes_are_answered_with_the_term_led() -> None:
 def test_strangers_and_the_refused_are_told_to_the_humans_once() -> None:
     """A refused peer is not reached until it is heard as one of us again."""
     member = Member(rules_of(A))
-    assert member.hear(D, Report(standing())) == ()
+    assert member.hear(D, Report(peer_state())) == ()
     refused = PeerRefused(B, "HAD_CONTROLLEE is 'NEGOTIATOR' here and 'SCHEDD' there")
     assert of(member.feed(refused), Emit)[0].warning
     assert member.feed(refused) == ()
@@ -777,7 +777,7 @@ def test_strangers_and_the_refused_are_told_to_the_humans_once() -> None:
 def test_who_is_heard_is_not_touched_by_whoever_uses_its_name() -> None:
     """A second daemon, or one without that certificate, is refused; the member stays reached."""
     member = Member(rules_of(A))
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert of(member.feed(PeerRefused(B, "two HADs run under the name cm2")), Emit)[0].warning
     assert reaches(member.rules, member.state.peer(B), member.now)
 
@@ -816,13 +816,13 @@ def test_a_candidate_that_is_drained_withdraws() -> None:
     member = leader_of(rules_of(B), C)
     member.wait(3000)
     member.feed(dead(member.state.record.led))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(4000)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert member.role() is Role.ELECTION
     member.feed(Drain(9, drained=True, because="disk"))
     assert member.role() is Role.PASSIVE
-    assert of(member.hear(C, StateReply(member.now, standing())), Answer)[0].ok
+    assert of(member.hear(C, StateReply(member.now, peer_state())), Answer)[0].ok
 
 
 def test_a_candidate_whose_supervisor_falls_silent_withdraws() -> None:
@@ -847,7 +847,7 @@ def test_nobody_believes_in_a_leader_that_is_no_member() -> None:
     """A rumour of a stranger, or of ourselves, is none."""
     member = Member(rules_of(C))
     for name in (D, C):
-        said = standing(term=Term(64), leader=name, leader_heard_ms=Millis(0))
+        said = peer_state(term=Term(64), leader=name, leader_heard_ms=Millis(0))
         member.hear(B, Report(said))
         assert member.state.leader is None
 
@@ -858,12 +858,12 @@ def test_mode_none_a_junior_leader_learns_of_a_senior_one_from_its_follower() ->
     """
     member = Member(rules_of(D, NONE, members=(A, B, C, D)))
     member.follow(B, 65)
-    member.hear(C, Report(standing(term=Term(66), leader=C, leader_heard_ms=Millis(0))))
+    member.hear(C, Report(peer_state(term=Term(66), leader=C, leader_heard_ms=Millis(0))))
     assert member.state.leader == B
-    member.hear(C, Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(2000))))
+    member.hear(C, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(2000))))
     member.wait(500)
     (answer,) = sent(member.hear(B, say_alive(B, 65)), AliveAck, B)
-    assert (answer.standing.leader, answer.standing.leader_heard_ms) == (A, 2550)
+    assert (answer.peer_state.leader, answer.peer_state.leader_heard_ms) == (A, 2550)
     member.wait(500)
     member.hear(B, say_alive(B, 65))
     assert member.state.leader == B

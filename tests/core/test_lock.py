@@ -8,9 +8,9 @@ import pytest
 from hadelect.core.effects import Answer, Record
 from hadelect.core.election.lock import (
     MARKS,
-    Claim,
     FindClaim,
     Lock,
+    LockState,
     Read,
     Remember,
     Rename,
@@ -37,7 +37,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import lock_trouble, standing_of
+from hadelect.core.queries import lock_trouble, peer_state_of
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.state import Phase
 from hadelect.core.texts.explain import explain
@@ -62,13 +62,13 @@ from tests.core.member import (
     ack,
     leader_of,
     of,
+    peer_state,
     proof_of,
     reasons,
     rules_of,
-    standing,
 )
 
-NEW = Claim(1)
+NEW = LockState(1)
 MARK = {A: 11, B: 22}
 LEASE = Millis(3000)
 LISTS = PoolSettings((A, B), (), (0, 1), LEASE)
@@ -118,7 +118,7 @@ def vote_for(term: int, sent_at: int = 0, **more: Any) -> VoteRequest:
 
 
 def alive(name: Name, term: int, sent_at: int, lease_ms: int = LEASE) -> Alive:
-    state = standing(Role.LEADER, leader=name, term=Term(term))
+    state = peer_state(Role.LEADER, leader=name, term=Term(term))
     return Alive(Term(term), Millis(sent_at), Millis(lease_ms), "", state)
 
 
@@ -133,13 +133,13 @@ def test_one_of_two_gets_the_lock():
     ours, theirs = Lock(A, MARK[A]), Lock(B, MARK[B])
     assert files.ask(ours, vote_for(64)) == (granted(64, 0),)
     (said,) = files.ask(theirs, vote_for(65))
-    assert (said.refusal, said.standing.leader) == (VoteDenial.LEADER_ALIVE, A)
+    assert (said.refusal, said.peer_state.leader) == (VoteDenial.LEADER_ALIVE, A)
 
 
 def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
     files, other = held_by(A, 64), Lock(B, MARK[B])
     files.now = 1000
-    files.ask(other, Report(standing()))  # Seen first now.
+    files.ask(other, Report(peer_state()))  # Seen first now.
     files.now = 4029
     (said,) = files.ask(other, vote_for(65, 4029))
     assert said.refusal is VoteDenial.LEADER_ALIVE
@@ -150,9 +150,9 @@ def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
 def test_a_holder_that_comes_back_too_late_has_lost_it():
     files, ours = Files(), Lock(A, MARK[A])
     files.ask(ours, vote_for(64))
-    files.claim = Claim(9 * MARKS, B, Term(65), LEASE)
+    files.claim = LockState(9 * MARKS, B, Term(65), LEASE)
     (ack,) = files.ask(ours, alive(A, 64, 5000))
-    assert (ack.lease_ms, ack.standing.leader, ack.standing.term) == (0, B, 65)
+    assert (ack.lease_ms, ack.peer_state.leader, ack.peer_state.term) == (0, B, 65)
 
 
 def test_a_proof_and_the_holder_itself_free_the_lock():
@@ -165,7 +165,7 @@ def test_a_proof_and_the_holder_itself_free_the_lock():
     files.ask(holder, Resign(proof_of(A, 64), B, "an upgrade"))
     assert files.claim.holder is None
     assert (
-        files.ask(Lock(B, MARK[B]), PreVote(Millis(7), None, None, standing()))[0].refusal is None
+        files.ask(Lock(B, MARK[B]), PreVote(Millis(7), None, None, peer_state()))[0].refusal is None
     )
 
 
@@ -182,7 +182,7 @@ def test_a_term_never_comes_back():
     files.ask(holder, vote_for(65))
     files.ask(holder, Withdraw(Term(65)))
     (said,) = files.ask(Lock(A, MARK[A]), vote_for(64))
-    assert (said.refusal, said.standing.known_term) == (VoteDenial.OLD_TERM, 65)
+    assert (said.refusal, said.peer_state.known_term) == (VoteDenial.OLD_TERM, 65)
 
 
 def test_a_lost_answer_to_a_rename():
@@ -200,7 +200,7 @@ def test_an_earlier_rename_gives_no_time_to_a_later_heartbeat():
     answers = ours.answer(alive(A, 64, 500))
     files.carry_out(next(answers))  # `answers` gets no answer: the system call has failed.
     before = files.claim
-    files.twist = lambda answer: before if isinstance(answer, Claim) else answer
+    files.twist = lambda answer: before if isinstance(answer, LockState) else answer
     second = ours.answer(alive(A, 64, 3400))
     rename = next(second)
     assert rename.new != before
@@ -275,7 +275,7 @@ def test_the_agreed_configuration_lies_beside_the_lock():
 def test_an_older_copy_is_free_for_its_holder_at_once_and_for_others_after_a_lease():
     files, ours, theirs = Files(), Lock(A, MARK[A]), Lock(B, MARK[B])
     files.ask(ours, vote_for(64))
-    files.ask(theirs, Report(standing()))
+    files.ask(theirs, Report(peer_state()))
     files.claim, files.now = NEW, 500
     assert files.ask(theirs, vote_for(65))[0].refusal is VoteDenial.LEADER_ALIVE
     assert files.ask(ours, alive(A, 64, 500))[0].lease_ms == LEASE
@@ -292,7 +292,7 @@ def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
     older = files.claim
     files.ask(ours, alive(A, 64, 0))
     files.claim, files.now = older, 4000
-    files.ask(ours, Report(standing()))
+    files.ask(ours, Report(peer_state()))
     assert files.ask(ours, alive(A, 64, 4000))[0].lease_ms == 0
     files.now = 8000
     files.ask(ours, alive(A, 64, 8000))
@@ -302,7 +302,7 @@ def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
 def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
     files, standby = Files(), Lock(B, MARK[B])
     for files.now in (0, 1000, 3000):
-        files.ask(standby, Report(standing(longest_lease_ms=LEASE)))
+        files.ask(standby, Report(peer_state(longest_lease_ms=LEASE)))
     assert files.asked.count(Touch()) == 2
     files.twist = lambda answer: False if answer is True else answer
     files.ask(standby, vote_for(65))
@@ -313,7 +313,7 @@ def test_the_leaders_lock_is_remembered_once():
     """An operator may choose another one afterwards."""
     files, standby = Files(), Lock(B, MARK[B])
     for _ in range(2):
-        files.ask(standby, Report(standing(lock="id-1")))
+        files.ask(standby, Report(peer_state(lock="id-1")))
     assert [one for one in files.asked if isinstance(one, Remember)] == [Remember("id-1")]
 
 
@@ -342,10 +342,10 @@ RULES = rules_of(A, Arbitration.LOCK, (A, B))
 
 @pytest.mark.parametrize(("heard_ms", "is_copy"), [(5000, False), (7000, True)])
 @pytest.mark.parametrize(
-    "cure", [standing(term=Term(65), leader=B, lock="one"), standing(lock="a new one")]
+    "cure", [peer_state(term=Term(65), leader=B, lock="one"), peer_state(lock="a new one")]
 )
 def test_a_lock_that_a_living_leader_does_not_renew_is_a_copy(heard_ms, is_copy, cure):
-    member, idle = Member(RULES), Report(standing(term=Term(65), lock="one"))
+    member, idle = Member(RULES), Report(peer_state(term=Term(65), lock="one"))
     for passed in range(0, 20_000, 500):
         if passed < heard_ms:
             member.follow(B, 65)
@@ -359,15 +359,15 @@ def test_a_lock_that_a_living_leader_does_not_renew_is_a_copy(heard_ms, is_copy,
 def test_a_member_without_the_lock_is_unfit():
     alone = Member(RULES)
     assert "HAD_LOCK_FILE" in lock_trouble(RULES, alone.state)
-    assert not standing_of(RULES, alone.state, alone.now).fit
+    assert not peer_state_of(RULES, alone.state, alone.now).fit
     alone.feed(PeerRefused(LOCK, "it has no lock"))
     assert lock_trouble(RULES, alone.state) == "it has no lock"
-    alone.hear(LOCK, Report(standing()))
+    alone.hear(LOCK, Report(peer_state()))
     assert lock_trouble(RULES, alone.state) == ""
     alone.follow(B, 65)
     assert "is it the shared one?" in lock_trouble(RULES, alone.state)
-    alone.hear(LOCK, Report(standing(term=Term(65))))
-    assert standing_of(RULES, alone.state, alone.now).fit
+    alone.hear(LOCK, Report(peer_state(term=Term(65))))
+    assert peer_state_of(RULES, alone.state, alone.now).fit
 
 
 @pytest.mark.parametrize("left", [None, 0])
@@ -403,13 +403,13 @@ def test_nobody_is_forced_out():
 def test_a_senior_member_may_object_before_the_lock_decides():
     """The lock is on this machine's side: it answers first."""
     junior = Member(rules_of(B, Arbitration.LOCK, (A, B)))
-    junior.hear(LOCK, Report(standing()))
-    junior.hear(A, Report(standing()))
+    junior.hear(LOCK, Report(peer_state()))
+    junior.hear(A, Report(peer_state()))
     junior.wait(1000)
     asked = junior.state.candidacy
-    junior.hear(LOCK, PreVoteReply(asked.since, None, standing()))
+    junior.hear(LOCK, PreVoteReply(asked.since, None, peer_state()))
     assert junior.state.candidacy.phase is Phase.PREVOTE
-    junior.hear(A, PreVoteReply(asked.since, None, standing()))
+    junior.hear(A, PreVoteReply(asked.since, None, peer_state()))
     assert junior.state.candidacy.phase is Phase.VOTE
 
 
@@ -421,7 +421,7 @@ def test_who_holds_the_pool_takes_a_term_above_that_of_the_lock():
     holder.wait(3200)
     holder.feed(Persisted(holder.state.record.serial))
     assert holder.state.role is Role.LEADER
-    ahead = standing(known_term=Term(961), term=Term(961))
+    ahead = peer_state(known_term=Term(961), term=Term(961))
     holder.hear(LOCK, AliveAck(holder.state.term, holder.now, Millis(0), ahead))
     holder.feed(Persisted(holder.state.record.serial))
     assert holder.state.term > 961
@@ -440,9 +440,9 @@ def test_a_leader_that_is_no_member_costs_no_busy_loop():
     hold = PoolSettings((A, B), (), (0, 1), LEASE, Hold(A, True, "work", 0))
     holder = Member(RULES, replace(CLEAN, config=PoolConfig(Term(64), 3, hold)))
     for name in (LOCK, B):
-        holder.hear(name, Report(standing()))
+        holder.hear(name, Report(peer_state()))
     holder.wait(1)
-    stranger = standing(leader=Name("gone:1"), term=Term(70))
+    stranger = peer_state(leader=Name("gone:1"), term=Term(70))
     asked = holder.state.candidacy.since
     holder.hear(LOCK, PreVoteReply(asked, VoteDenial.LEADER_ALIVE, stranger))
     assert wake_at(RULES, holder.state) > holder.now

@@ -3,8 +3,8 @@
 import pytest
 
 from hadelect.core.effects import Persist, Record, Start
-from hadelect.core.election.lock import Claim, Lock
-from hadelect.core.events import CommandFinished, Handover, Persisted, ReplicaChanged
+from hadelect.core.election.lock import Lock, LockState
+from hadelect.core.events import ActionFinished, Handover, Persisted, ReplicaChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, Report, Vote, VoteRequest
 from hadelect.core.replication.versions import NO_MARK, UNREPLICATED, Replica, StateMark
@@ -21,10 +21,10 @@ from tests.core.member import (
     ack,
     leader_of,
     of,
+    peer_state,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 from tests.core.test_lock import MARK, Files, vote_for
 from tests.core.test_replica_gate import (
@@ -62,7 +62,7 @@ def waiting_for_voters(own: Replica | None = None) -> Member:
     for peer in (B, C):
         ack(member, peer, mark=NO_MARK, mark_is_stored=True)
     effects = ended(member, DONE, "")
-    assert {alive.standing.mark for alive in sent(effects, Alive)} == {member.state.record.mark}
+    assert {alive.peer_state.mark for alive in sent(effects, Alive)} == {member.state.record.mark}
     assert not of(effects + stored(member), Start)
     return member
 
@@ -82,7 +82,7 @@ def test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark() -> None
 def test_a_voter_that_may_have_lost_its_record_does_not_count_for_that_majority() -> None:
     member = waiting_for_voters()
     has_it = {"mark": mark(member.state.term), "mark_is_stored": True}
-    assert not of(member.hear(B, Report(standing(vote_embargoed=True, **has_it))), Start)
+    assert not of(member.hear(B, Report(peer_state(vote_embargoed=True, **has_it))), Start)
     assert of(ack(member, B, **has_it), Start)
 
 
@@ -111,7 +111,7 @@ def test_a_version_that_is_heard_of_while_the_voters_write_is_prepared_first() -
     member = waiting_for_voters()
     effects = ack(member, B, mark=member.state.record.mark, mark_is_stored=True, replica=copy_of(6))
     assert not of(effects, Start)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
 
 
 def test_mode_none_waits_for_no_disk() -> None:
@@ -135,7 +135,7 @@ def test_a_restored_state_is_marked_at_once() -> None:
     effects = member.feed(ReplicaChanged(copy_of(6, state_id=OTHER_ID)))
     restored = mark(member.state.term, OTHER_ID, number=1)
     assert [write.record.mark for write in of(effects, Persist)] == [restored]
-    assert sent(effects, Alive, B)[0].standing.mark == restored
+    assert sent(effects, Alive, B)[0].peer_state.mark == restored
 
 
 def test_a_leader_that_replicates_nothing_marks_its_election() -> None:
@@ -153,8 +153,8 @@ def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None
     run = member.state.gate.run
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
     for peer in (B, C):
-        member.hear(peer, Report(standing(fit=False)))
-    member.feed(CommandFinished(run.id, UNKNOWN, "no answer"))
+        member.hear(peer, Report(peer_state(fit=False)))
+    member.feed(ActionFinished(run.id, UNKNOWN, "no answer"))
     member.state = replace(member.state, gate=replace(member.state.gate, retry_at=member.now))
     assert of(member.wait(1), Start)
 
@@ -195,7 +195,7 @@ def test_a_follower_reports_the_mark_once_it_is_on_its_disk() -> None:
     assert member.state.record.mark == NO_MARK
     assert not sent(member.hear(B, say_alive(B, 65, mark=mark(65))), Report)
     (report,) = sent(stored(member), Report, B)
-    assert (report.standing.mark, report.standing.mark_is_stored) == (mark(65), True)
+    assert (report.peer_state.mark, report.peer_state.mark_is_stored) == (mark(65), True)
     assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
 
 
@@ -217,8 +217,8 @@ def test_a_leader_of_an_earlier_release_counts_as_started() -> None:
 def test_a_vote_carries_the_newest_mark_that_the_voter_has_heard_of() -> None:
     """It may have lost its own record. Nonsense is not passed on."""
     voter = Member(replace(rules_of(C), replicates=True))
-    voter.hear(B, Report(standing(mark=mark(65))))
-    voter.hear(A, Report(standing(mark=mark(2**40))))
+    voter.hear(B, Report(peer_state(mark=mark(65))))
+    voter.hear(A, Report(peer_state(mark=mark(2**40))))
     effects = voter.hear(A, VoteRequest(Term(128), Millis(7), Millis(3000), "ab" * 32, None))
     assert [vote.mark for vote in sent(effects, Vote)] == [mark(65)]
     assert voter.state.record.mark == mark(65)
@@ -226,7 +226,7 @@ def test_a_vote_carries_the_newest_mark_that_the_voter_has_heard_of() -> None:
 
 def test_a_winner_learns_the_mark_from_a_vote() -> None:
     member = Member(RULES)
-    member.hear(B, Report(standing(mark=NO_MARK)))
+    member.hear(B, Report(peer_state(mark=NO_MARK)))
     member.hear(B, Vote(Term(64), Millis(0), mark=mark(1)))
     assert last_start(member) == mark(1)
 
@@ -261,19 +261,19 @@ def test_a_leader_without_a_mark_has_never_started() -> None:
     member = knowing()
     assert last_start(member) == mark(2)
     assert not leader_update(RULES, member.state).is_certain
-    member.hear(C, Report(standing(mark=mark(2))))
+    member.hear(C, Report(peer_state(mark=mark(2))))
     assert leader_update(RULES, member.state).is_certain
 
 
 def test_a_voter_that_may_have_lost_its_record_makes_nothing_certain() -> None:
     member = knowing()
-    member.hear(C, Report(standing(mark=NO_MARK, vote_embargoed=True)))
+    member.hear(C, Report(peer_state(mark=NO_MARK, vote_embargoed=True)))
     assert not leader_update(RULES, member.state).is_certain
 
 
 def test_beside_a_voter_of_an_earlier_release_every_leadership_counts() -> None:
     member = knowing()
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert last_start(member) == StateMark(Term(65))
     assert not leader_update(RULES, member.state).is_certain
 
@@ -288,7 +288,7 @@ def test_in_mode_none_a_leadership_counts_unless_its_leader_says_otherwise() -> 
     member = knowing(NONE_RULES)
     assert last_start(member) == StateMark(Term(65))
     says = {"mark": mark(2), "replica": Replica(), "led": Term(65)}
-    member.hear(B, Report(standing(Role.LEADER, **says)))
+    member.hear(B, Report(peer_state(Role.LEADER, **says)))
     assert last_start(member) == mark(2)
     member.now = Millis(member.now + 3_001)
     member.feed(ReplicaChanged(Replica()))
@@ -303,13 +303,13 @@ def test_the_lock_stores_the_mark_with_a_renewal() -> None:
     files, holder = Files(), Lock(A, MARK[A], replicates=True)
     assert files.ask(holder, vote_for(64))[0].mark == NO_MARK
     (answer,) = files.ask(holder, say_alive(A, 64, mark=mark(64)))
-    assert (answer.standing.mark, answer.standing.mark_is_stored) == (mark(64), True)
+    assert (answer.peer_state.mark, answer.peer_state.mark_is_stored) == (mark(64), True)
     assert files.claim.mark == mark(64)
 
 
 @pytest.mark.parametrize(("marked_by", "expected"), [(65, mark(2)), (2, StateMark(Term(65)))])
 def test_a_holder_of_an_earlier_release_counts_as_started(marked_by, expected) -> None:
     files = Files()
-    files.claim = Claim(7, None, Term(65), mark=mark(2), marked_by=Term(marked_by))
+    files.claim = LockState(7, None, Term(65), mark=mark(2), marked_by=Term(marked_by))
     assert files.ask(Lock(A, MARK[A], replicates=True), vote_for(128))[0].mark == expected
     assert files.claim.last_start == expected

@@ -26,10 +26,10 @@ from tests.core.member import (
     Member,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     sent,
-    standing,
 )
 
 NONE, MAJORITY = Arbitration.NONE, Arbitration.MAJORITY
@@ -61,8 +61,8 @@ def test_who_stands_beside_a_misfit(
     """Nobody, if it leads or could be elected without us; and nobody is granted a vote then."""
     member = Member(rules_of(A, ours))
     member.feed(misfit(B, theirs, role))
-    member.hear(C, Report(standing()))
-    asked = member.hear(C, PreVote(Millis(1), None, None, standing()))
+    member.hear(C, Report(peer_state()))
+    asked = member.hear(C, PreVote(Millis(1), None, None, peer_state()))
     (reply,) = sent(asked, PreVoteReply, C)
     assert (reply.refusal is VoteDenial.INCOMPATIBLE) is not stands
     member.wait(LISTEN)
@@ -91,7 +91,7 @@ def test_a_misfit_of_which_nothing_is_known(mode: Arbitration) -> None:
     assert member.role() is (Role.PASSIVE if mode is NONE else Role.ELECTION)
     if mode is NONE:
         assert (
-            sent(told, Report, C)[-1].standing.unfit_because == f"{B} might lead beside us: {WHY}"
+            sent(told, Report, C)[-1].peer_state.unfit_because == f"{B} might lead beside us: {WHY}"
         )
     member.wait(700)
     assert member.role() is Role.ELECTION

@@ -7,7 +7,7 @@ from hadelect.core.events import ForcePool, PeerRefused, Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import AliveAck, Hello, PreVote, PreVoteReply, Report
-from hadelect.core.queries import standing_of, unfit_because, yields_to
+from hadelect.core.queries import peer_state_of, unfit_because, yields_to
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     NO_MODE,
@@ -16,7 +16,7 @@ from hadelect.core.vocabulary import (
     Role,
     VoteDenial,
 )
-from tests.core.member import A, B, C, Member, of, rules_of, sent, standing
+from tests.core.member import A, B, C, Member, of, peer_state, rules_of, sent
 from tests.core.test_pool_config import config_of
 
 NONE, MAJORITY, LOCK = Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK
@@ -37,7 +37,7 @@ def unfit(member):
 
 
 def keeps_other_mode(member):
-    return standing_of(member.rules, member.state, member.now).other_mode
+    return peer_state_of(member.rules, member.state, member.now).other_mode
 
 
 @pytest.mark.parametrize(("new", "old"), [(NONE, "lock"), (NONE, "majority"), (LOCK, "none")])
@@ -51,27 +51,27 @@ def test_one_file_changes_nothing(new, old):
 
 def test_a_member_gives_up_its_old_mode_before_it_confirms_a_new_one():
     member = restarted(MAJORITY, "none")
-    member.hear(B, Report(standing(other_mode=True)))
+    member.hear(B, Report(peer_state(other_mode=True)))
     assert (member.state.record.mode, keeps_other_mode(member)) == (NO_MODE, True)
     member.feed(Persisted(member.state.record.serial))
     assert not keeps_other_mode(member)
     assert "must confirm it" in unfit(restarted(NONE, NO_MODE))
 
 
-@pytest.mark.parametrize("not_yet", [standing(other_mode=True), standing(Role.PRE)])
+@pytest.mark.parametrize("not_yet", [peer_state(other_mode=True), peer_state(Role.PRE)])
 def test_all_must_confirm(not_yet):
     member = restarted(MAJORITY, "none")
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.hear(C, Report(not_yet))
     assert f"{C} must confirm it" in unfit(member)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert (unfit(member), member.state.record.mode) == ("", "majority")
 
 
 def test_until_then_it_backs_nobody():
     """Else a member that has left a majority could come back to it."""
     member = restarted(MAJORITY, NO_MODE)
-    (reply,) = sent(member.hear(B, PreVote(Millis(1), None, None, standing())), PreVoteReply)
+    (reply,) = sent(member.hear(B, PreVote(Millis(1), None, None, peer_state())), PreVoteReply)
     assert reply.refusal is VoteDenial.MUTE
     assert [ack.lease_ms for ack in sent(member.follow(B, 65), AliveAck)] == [0]
 
@@ -87,7 +87,7 @@ def test_until_then_it_backs_nobody():
 )
 def test_from_majority_to_none_a_minority_need_only_answer(last, goes_on):
     member = restarted(NONE, "majority")
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.feed(last)
     assert (member.state.record.mode == "none") is goes_on
 
@@ -108,7 +108,7 @@ def test_a_record_of_an_earlier_release_takes_the_mode_of_its_file():
 def test_a_member_that_is_gone_need_not_confirm():
     member = restarted(NONE, "lock")
     member.wait(2 * LONGEST_LEASE_MS)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert f"`hadelect member force --lost {C} --reason …`" in unfit(member)
     assert of(member.feed(ForcePool(1, (C,), "burnt")), Answer)[0].ok
     member.wait(1000)

@@ -16,8 +16,8 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report, Resign
-from hadelect.core.queries import best_successor, declines, standing_of
-from hadelect.core.vocabulary import Arbitration, CommandKind, Millis, Outcome, Role
+from hadelect.core.queries import best_successor, declines, peer_state_of
+from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
 from tests.core import test_replica_gate as gate
 from tests.core.member import (
     A,
@@ -28,10 +28,10 @@ from tests.core.member import (
     ack,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     sent,
-    standing,
 )
 from tests.core.test_leader import dead, ended, keep_leading
 from tests.core.test_pool_config import agreed, order
@@ -149,7 +149,7 @@ def test_of_two_drains_that_of_the_leader_goes_on():
 
 def flushing():
     leader = gate.leaving()
-    assert of(leader.feed(gate.dead(leader)), Run)[0].errand is CommandKind.FLUSH_STATE
+    assert of(leader.feed(gate.dead(leader)), Run)[0].action is ActionKind.FLUSH_STATE
     return leader
 
 
@@ -164,7 +164,7 @@ def test_a_member_without_the_address_still_gets_the_last_copy():
     leader = flushing()
     ack(leader, C, fit=False)
     told = ack(leader, B, **UNABLE, replica=gate.copy_of(5))
-    assert [run.errand for run in of(told, Run)] == [CommandKind.FLUSH_STATE]
+    assert [run.action for run in of(told, Run)] == [ActionKind.FLUSH_STATE]
     gate.ended(leader, Outcome.DONE)
     assert leader.role() is Role.ELECTION
 
@@ -206,11 +206,11 @@ def test_a_leader_that_makes_way_is_not_ready_until_its_cooldown_ends():
     leader.feed(MakeWay(1, B, NO_DEVICE))
     assert not answer_to(leader, MakeWay(2, B, NO_DEVICE)).ok
     leader.feed(dead(64))
-    says = standing_of(leader.rules, leader.state, leader.now)
+    says = peer_state_of(leader.rules, leader.state, leader.now)
     assert NO_DEVICE in says.unready_because
     assert (says.fit, says.has_made_way) == (True, True)
     leader.feed(Retry(3, "repaired"))
-    says = standing_of(leader.rules, leader.state, leader.now)
+    says = peer_state_of(leader.rules, leader.state, leader.now)
     assert (says.unready_because, says.has_made_way) == ("", False)
 
 
@@ -236,7 +236,7 @@ def test_a_leader_without_trouble_forgets_that_it_has_made_way():
     leader.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
     keep_leading(leader, 3000, B)
     ack(leader, B, has_made_way=True)
-    trouble, advice = standing_of(leader.rules, leader.state, leader.now).faults
+    trouble, advice = peer_state_of(leader.rules, leader.state, leader.now).faults
     assert NO_DEVICE in trouble
     assert f"`hadelect retry {B}`" in advice
     leader.feed(ReadinessChanged(""))
@@ -252,7 +252,7 @@ def test_a_member_in_its_cooldown_stands_only_if_nobody_else_can():
     member.feed(dead(64))
     for peer, role in ((B, Role.PASSIVE), (C, Role.ELECTION)):
         for _ in range(20):
-            member.hear(peer, Report(standing(fit=peer == B)))
+            member.hear(peer, Report(peer_state(fit=peer == B)))
             member.wait(500)
         assert member.role() is role
 

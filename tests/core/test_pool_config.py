@@ -51,11 +51,11 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 
 EVERYBODY = (A, B, C, D)
@@ -114,8 +114,8 @@ def test_a_member_without_memory_knows_who_its_file_names():
     found = Record(started_without_record=True, config=config_of(A, B))
     member = Member(rules_of(), found)
     assert [peer.name for peer in member.state.peers] == [B, C]
-    member.hear(C, Report(standing()))
-    assert member.state.peer(C).standing is not None
+    member.hear(C, Report(peer_state()))
+    assert member.state.peer(C).peer_state is not None
 
 
 def test_who_goes_on_without_the_lost_still_hears_its_file():
@@ -124,8 +124,8 @@ def test_who_goes_on_without_the_lost_still_hears_its_file():
     member.wait(2 * LONGEST_LEASE_MS)
     told = member.feed(ForcePool(1, (B, C, D), "the room burnt"))
     assert of(told, Answer)[0].ok
-    member.hear(C, Report(standing()))
-    assert member.state.peer(C).standing is not None
+    member.hear(C, Report(peer_state()))
+    assert member.state.peer(C).peer_state is not None
 
 
 def test_witnesses_alone_are_no_pool():
@@ -196,7 +196,7 @@ def test_who_is_only_in_the_old_list_votes_and_never_leads():
     leaving = with_config(rules_of(C), config_of(A, B, before=config_of(A, B, C).now))
     assert leaving.is_voter
     assert leaving.never_leads
-    assert leaving.seat(C) == 2
+    assert leaving.term_offset(C) == 2
     assert not with_config(rules_of(C), config_of(A, B)).is_voter
 
 
@@ -305,7 +305,7 @@ def test_why_nobody_is_given_up():
     assert refusal(member, D).startswith(f"{D}: no other member")
     assert refusal(member, B).startswith(f"{C} does not answer either")
     assert "ask again in" in refusal(member, B, C)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert refusal(member, B).startswith("a majority is there")
     member.follow(B, 65)
     assert refusal(member, B) == f"{B} leads: use `hadelect member remove`"
@@ -407,7 +407,7 @@ def test_who_is_removed_follows_nobody_and_never_stands():
     told = follower.hear(B, OffersConfig(config_of(B, C, number=3)))
     assert f"says {B}" in reasons(told)
     assert unfit_because(with_config(follower.rules, config_of(B, C)), follower.state)
-    assert with_config(follower.rules, config_of(B, C)).seat(A) == -1
+    assert with_config(follower.rules, config_of(B, C)).term_offset(A) == -1
 
 
 def elected_later():
@@ -459,7 +459,7 @@ def test_an_operator_who_waits_is_told_when_the_leader_steps_down():
 
 def test_a_candidate_that_hears_of_another_list_stands_again_by_that_one():
     member = Member(rules_of(), Record(clean=True, config=config_of(A, B, C)))
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:
         member.wait(100)
     member.hear(B, OffersConfig(config_of(A, B, number=3)))
@@ -488,7 +488,7 @@ def test_a_file_that_names_the_agreed_lease_wishes_nothing():
     found = Record(clean=True, config=config_of(A, B, C), file_lease_ms=Millis(2000))
     member = Member(rules_of(), found)
     member.wait(100)
-    assert member.state.lease_wish is None
+    assert member.state.lease_proposal is None
 
 
 def test_who_needs_nobody_in_one_list_still_needs_the_other():

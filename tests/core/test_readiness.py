@@ -4,11 +4,11 @@ from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Handover, Persisted, ReadinessChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, PreVote, PreVoteReply, Report
-from hadelect.core.queries import best_successor, seniors_ahead, standing_of
+from hadelect.core.queries import best_successor, peer_state_of, seniors_ahead
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import Millis, Role
-from tests.core.member import A, B, C, Member, leader_of, reasons, rules_of, sent, standing
+from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of, sent
 
 EMPTY = "its collector is empty"
 
@@ -23,33 +23,33 @@ def unready(me=A, **options):
 
 def test_the_others_stand_before_it():
     member = unready()
-    member.hear(B, Report(standing()))
-    member.hear(C, Report(standing(unready_because=EMPTY)))
+    member.hear(B, Report(peer_state()))
+    member.hear(C, Report(peer_state(unready_because=EMPTY)))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 1
-    assert standing_of(member.rules, member.state, member.now).unready_because == EMPTY
+    assert peer_state_of(member.rules, member.state, member.now).unready_because == EMPTY
     assert "ready to take over" in reasons(member.feed(ReadinessChanged("")))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 0
 
 
 def test_a_senior_that_is_not_ready_does_not_object_to_one_that_is():
     member = unready()
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(4000)
-    asked = PreVote(Millis(1), None, None, standing(Role.ELECTION))
+    asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     told = sent(member.hear(B, asked), PreVoteReply, B)
     assert [reply.refusal for reply in told] == [None]
 
 
 def test_a_leader_prefers_a_successor_that_is_ready():
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(standing(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
     assert best_successor(leader.rules, leader.state, leader.now) == C
 
 
 def test_a_planned_move_goes_past_a_member_that_is_not_ready():
     """A handover without a successor's name, as the manual says; drain and shutdown alike."""
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(standing(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
     told = leader.feed(Handover(1, None, "kernel", dry_run=True))
     assert f"would move from {A} to {C}" in [each.text for each in told if type(each) is Answer]
 
@@ -70,7 +70,7 @@ def test_explain_says_that_it_is_not_ready():
     assert f"not ready yet: {EMPTY}; it leads only if no other member can" in said
     assert f"it is the primary: once it is ready, it asks {B} for its place" in said
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(standing(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
     said = [because(line) for line in explain(leader.rules, leader.state, leader.now)]
     assert f"{B} is not ready yet: {EMPTY}; others go first" in said
 
@@ -81,4 +81,4 @@ def test_it_leads_if_there_is_no_other():
     member.wait(1)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
-    assert not standing_of(member.rules, member.state, member.now).unready_because
+    assert not peer_state_of(member.rules, member.state, member.now).unready_because

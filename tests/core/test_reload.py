@@ -18,7 +18,7 @@ from hadelect.core.effects import (
     Start,
 )
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     Drain,
     Handover,
@@ -37,11 +37,11 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.state import Phase
-from hadelect.core.texts.explain import standing_rules
+from hadelect.core.texts.explain import lasting_rules
 from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
+    ActionKind,
     Arbitration,
-    CommandKind,
     ControlleeState,
     Millis,
     Outcome,
@@ -63,11 +63,11 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 from tests.core.test_pool_config import config_of
 
@@ -95,7 +95,7 @@ def long_leader() -> Member:
 
 def ack_of(member: Member, sent_at: int, lease_ms: int) -> AliveAck:
     state = member.state
-    said = standing(term=state.term, leader=member.rules.me)
+    said = peer_state(term=state.term, leader=member.rules.me)
     return AliveAck(state.term, Millis(sent_at), Millis(lease_ms), said)
 
 
@@ -217,7 +217,7 @@ def test_an_ack_that_a_reload_has_overtaken_keeps_its_margin() -> None:
     member.wait(2000)
     sent_at = member.now
     reload(member, **SHORT)
-    follows = standing(term=member.state.term, leader=A)
+    follows = peer_state(term=member.state.term, leader=A)
     member.hear(B, AliveAck(member.state.term, sent_at, Millis(12_000), follows))
     assert (authority(member), deadline(member)) == (sent_at + 12_000, sent_at + 10_000)
 
@@ -319,11 +319,11 @@ def candidate(**timing: Any) -> Candidate:
     """In its vote phase; its own vote is not durable yet."""
     member = Candidate(replace(rules_of(), **timing), CLEAN)
     for wait in (promise_length(member.rules.lease_ms) + 149, 500):
-        member.hear(B, Report(standing()))
-        member.hear(C, Report(standing()))
+        member.hear(B, Report(peer_state()))
+        member.hear(C, Report(peer_state()))
         member.wait(wait)
     assert member.state.candidacy is not None
-    member.claimed = member.hear(B, PreVoteReply(member.state.candidacy.since, None, standing()))
+    member.claimed = member.hear(B, PreVoteReply(member.state.candidacy.since, None, peer_state()))
     assert member.state.candidacy.phase is Phase.VOTE
     return member
 
@@ -376,7 +376,7 @@ def test_a_reload_that_makes_a_primary_moves_nobody() -> None:
     """HAD_USE_PRIMARY = true while another leads: it does not ask for its place."""
     member = primary_made_live()
     assert not asks(member)
-    reasons_given = standing_rules(member.rules, member.state)
+    reasons_given = lasting_rules(member.rules, member.state)
     assert Topic.PRIMARY_SPARES in [each.topic for each in reasons_given]
 
 
@@ -409,7 +409,7 @@ def test_a_primary_that_was_one_before_goes_on_asking() -> None:
 
 # --- hooks and the probe ---
 
-PROBED: dict[str, Any] = {"errands": (CommandKind.CHECK,), "check_failures": 2}
+PROBED: dict[str, Any] = {"actions": (ActionKind.CHECK,), "check_failures": 2}
 DONE, FAILED = Outcome.DONE, Outcome.FAILED
 
 
@@ -431,18 +431,18 @@ def passes(member: Member, seconds: float) -> tuple[Effect, ...]:
 def probes(member: Member, outcome: Outcome, seconds: float = 12) -> tuple[Effect, ...]:
     told = passes(member, 0 if member.state.check.id else seconds)
     assert member.state.check.id, "no probe was begun"
-    return told + member.feed(CommandFinished(member.state.check.id, outcome, "exit code 1"))
+    return told + member.feed(ActionFinished(member.state.check.id, outcome, "exit code 1"))
 
 
-def runs(effects: tuple[Effect, ...]) -> list[CommandKind]:
-    return [run.errand for run in of(effects, Run)]
+def runs(effects: tuple[Effect, ...]) -> list[ActionKind]:
+    return [run.action for run in of(effects, Run)]
 
 
 def test_a_probe_that_comes_with_a_reload_is_run_at_once() -> None:
     """The scheduler that runs is probed, not only the next one."""
     member = started()
     reload(member, **PROBED)
-    assert runs(passes(member, 0.5)) == [CommandKind.CHECK]
+    assert runs(passes(member, 0.5)) == [ActionKind.CHECK]
 
 
 def test_a_probe_that_comes_with_a_reload_has_the_start_grace() -> None:
@@ -461,9 +461,9 @@ def test_a_probe_that_goes_is_forgotten() -> None:
     probes(member, FAILED)
     passes(member, 12)
     assert member.state.check.failures == 1
-    (cancel,) = of(reload(member, errands=()), Cancel)
+    (cancel,) = of(reload(member, actions=()), Cancel)
     assert not runs(passes(member, 12))
-    member.feed(CommandFinished(cancel.id, FAILED))
+    member.feed(ActionFinished(cancel.id, FAILED))
     assert not of(reload(member, **PROBED), EndRun)
     assert member.state.check.failures == 0
     assert not of(probes(member, FAILED), EndRun)
@@ -474,7 +474,7 @@ def test_a_probe_that_goes_has_said_why_the_tree_ends() -> None:
     member = started(**PROBED, start_grace_ms=Millis(0))
     probes(member, FAILED)
     assert of(probes(member, FAILED), EndRun)
-    reload(member, errands=())
+    reload(member, actions=())
     told = member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED))
     assert "NEGOTIATOR ended: NEGOTIATOR hangs: 2 probes in a row failed" in reasons(told)
 
@@ -497,8 +497,8 @@ def test_a_shorter_interval_of_probes_counts_at_once() -> None:
     probes(member, DONE)
     assert not runs(passes(member, 5))
     reload(member, check_interval_ms=Millis(1000))
-    assert runs(passes(member, 1)) == [CommandKind.CHECK]
-    member.feed(CommandFinished(member.state.check.id, DONE))
+    assert runs(passes(member, 1)) == [ActionKind.CHECK]
+    member.feed(ActionFinished(member.state.check.id, DONE))
     due = member.state.check.due
     reload(member, check_interval_ms=Millis(60_000))
     assert member.state.check.due == due
@@ -511,7 +511,7 @@ def test_a_running_probe_survives_other_limits() -> None:
     running = member.state.check.id
     told = reload(member, check_failures=1)
     assert (of(told, Cancel), member.state.check.id) == ([], running)
-    assert of(member.feed(CommandFinished(running, FAILED)), EndRun)
+    assert of(member.feed(ActionFinished(running, FAILED)), EndRun)
 
 
 def test_pre_start_that_comes_while_a_start_waits() -> None:
@@ -519,31 +519,31 @@ def test_pre_start_that_comes_while_a_start_waits() -> None:
     member = started()
     member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="signal 9"))
     assert member.state.restart_at is not None
-    reload(member, errands=(CommandKind.PRE_START,))
+    reload(member, actions=(ActionKind.PRE_START,))
     told = passes(member, 1)
-    assert runs(told) == [CommandKind.PRE_START]
+    assert runs(told) == [ActionKind.PRE_START]
     assert not of(told, Start)
     hook = member.state.hooks.running
     assert hook is not None
-    assert of(member.feed(CommandFinished(hook.id, DONE)), Start)
+    assert of(member.feed(ActionFinished(hook.id, DONE)), Start)
 
 
 def test_pre_start_that_goes_while_it_runs() -> None:
     """It ends as it began: the start waits for it, and its veto counts."""
-    member = leader_of(replace(rules_of(), errands=(CommandKind.PRE_START,)), B, C)
+    member = leader_of(replace(rules_of(), actions=(ActionKind.PRE_START,)), B, C)
     hook = member.state.hooks.running
     assert hook is not None
-    told = reload(member, errands=()) + passes(member, 1)
+    told = reload(member, actions=()) + passes(member, 1)
     assert not of(told, Cancel)
     assert not of(told, Start)
-    assert "vetoed" in reasons(member.feed(CommandFinished(hook.id, FAILED)))
+    assert "vetoed" in reasons(member.feed(ActionFinished(hook.id, FAILED)))
 
 
 def test_post_stop_that_comes_is_owed_to_what_runs() -> None:
     """A scheduler that runs already is followed by it."""
     member = started()
     ack(member, B)
-    reload(member, errands=(CommandKind.POST_STOP,))
+    reload(member, actions=(ActionKind.POST_STOP,))
     member.feed(Handover(1, B, "an upgrade"))
     gone = ControlleeChanged(
         member.state.term,
@@ -552,15 +552,15 @@ def test_post_stop_that_comes_is_owed_to_what_runs() -> None:
         secret=SECRETS[A],
         next_secret_hash=hash_of(SECRETS[C]),
     )
-    assert runs(member.feed(gone)) == [CommandKind.POST_STOP]
+    assert runs(member.feed(gone)) == [ActionKind.POST_STOP]
 
 
 def test_post_stop_that_was_removed_does_not_run() -> None:
     """It was due when the scheduler started."""
     member = started()
     ack(member, B)
-    reload(member, errands=(CommandKind.POST_STOP,))
-    reload(member, errands=())
+    reload(member, actions=(ActionKind.POST_STOP,))
+    reload(member, actions=())
     member.feed(Handover(1, B, "an upgrade"))
     told = member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED, asked=True))
     assert not runs(told)
@@ -571,7 +571,7 @@ def test_post_stop_that_comes_to_a_standby_is_not_owed() -> None:
     """Nothing has begun there."""
     member = Member(rules_of(me=B))
     member.follow(A, 64)
-    reload(member, errands=(CommandKind.POST_STOP,))
+    reload(member, actions=(ActionKind.POST_STOP,))
     assert not member.state.hooks.undo
 
 
@@ -579,7 +579,7 @@ def test_a_leader_of_before_is_no_news() -> None:
     """HAD_ON_LEADER_CHANGE that comes with a reload tells of the next change, with its leader."""
     member = Member(rules_of())
     member.follow(B, 65)
-    assert not runs(reload(member, errands=(CommandKind.ON_LEADER_CHANGE,)))
+    assert not runs(reload(member, actions=(ActionKind.ON_LEADER_CHANGE,)))
     assert not runs(member.follow(B, 65))
     member.wait(LISTEN)
     (run,) = of(member.follow(C, 130), Run)
@@ -604,7 +604,7 @@ def test_a_leader_tells_of_a_longer_lease_while_it_may_count_on_it() -> None:
 
     def told() -> int:
         member.feed(Persisted(member.state.record.serial))
-        return sent(member.wait(4000), Alive, B)[-1].standing.longest_lease_ms
+        return sent(member.wait(4000), Alive, B)[-1].peer_state.longest_lease_ms
 
     assert told() == 3000
     reload(member, **LONG)

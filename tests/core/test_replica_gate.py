@@ -6,7 +6,7 @@ import pytest
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndLeadership, Run, Start
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     Drain,
     Handover,
@@ -28,7 +28,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import copy_now, standing_of, unfit_because
+from hadelect.core.queries import copy_now, peer_state_of, unfit_because
 from hadelect.core.queries import copy_of as copy_of_peer
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
@@ -46,8 +46,8 @@ from hadelect.core.scheduler.start_gate import (
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_TERM,
+    ActionKind,
     Arbitration,
-    CommandKind,
     ControlleeState,
     Hold,
     Millis,
@@ -69,17 +69,17 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 from tests.core.test_hold import PAUSE, holding, resume
 from tests.core.test_leader import keep_leading
 from tests.core.test_pool_config import agree, config_of
 
-PREPARE, FLUSH = CommandKind.PREPARE_STATE, CommandKind.FLUSH_STATE
+PREPARE, FLUSH = ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE
 DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
 RULES = replace(rules_of(), replicates=True)
 
@@ -96,7 +96,7 @@ def copy_of(sequence: int, **changes: Any) -> Replica:
 def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
     """A member that follows B; `replica` is the first word of its own replication daemon."""
     member = Member(rules)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.follow(B, 65)
     if replica is not None:
         member.feed(ReplicaChanged(replica))
@@ -106,9 +106,9 @@ def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
 def test_the_replication_daemon_hears_who_led_last() -> None:
     """Of any peer that knows of a later leadership than we do; nonsense is not passed on."""
     member = standby()
-    member.hear(C, Report(standing(led=Term(130))))
+    member.hear(C, Report(peer_state(led=Term(130))))
     assert leader_update(RULES, member.state).term == 130
-    member.hear(C, Report(standing(led=Term(2**40))))
+    member.hear(C, Report(peer_state(led=Term(2**40))))
     assert leader_update(RULES, member.state).term == 65
 
 
@@ -125,13 +125,13 @@ def elected(
     """
     member = Member(rules)
     member.feed(ReplicaChanged(own))
-    member.hear(B, Report(standing(replica=said, led=led)))
+    member.hear(B, Report(peer_state(replica=said, led=led)))
     member.wait(LISTEN - 1)
-    member.hear(B, Report(standing(replica=said, led=led)))
+    member.hear(B, Report(peer_state(replica=said, led=led)))
     member.wait(500)
     assert member.state.candidacy is not None
     member.hear(
-        B, PreVoteReply(member.state.candidacy.since, None, standing(replica=said, led=led))
+        B, PreVoteReply(member.state.candidacy.since, None, peer_state(replica=said, led=led))
     )
     candidacy = member.state.candidacy
     member.hear(B, Vote(candidacy.term, candidacy.since, voted))
@@ -207,7 +207,7 @@ def test_a_copy_that_is_told_is_as_old_as_it_is_then() -> None:
     """In all that a member says of itself, its vote too: not as old as its daemon said before."""
     member = standby(copy_of(5, lag_ms=Millis(200)))
     member.wait(300)
-    told = standing_of(RULES, member.state, member.now).replica
+    told = peer_state_of(RULES, member.state, member.now).replica
     assert told == copy_of(5, lag_ms=Millis(500))
 
 
@@ -221,17 +221,17 @@ def test_a_peers_copy_grows_old_between_two_words_of_it() -> None:
         return found.lag_ms
 
     for peer in (B, C):
-        member.hear(peer, Report(standing(replica=copy_of(5, lag_ms=Millis(200)))))
+        member.hear(peer, Report(peer_state(replica=copy_of(5, lag_ms=Millis(200)))))
     member.wait(300)
     member.hear(C, Vote(Term(64), Millis(0), None))
     member.wait(100)
     assert (age_of(B), age_of(C)) == (200, 600)
-    member.hear(C, Report(standing(replica=copy_of(5, lag_ms=Millis(50)))))
+    member.hear(C, Report(peer_state(replica=copy_of(5, lag_ms=Millis(50)))))
     assert age_of(C) == 50
     member.wait(10)
     member.hear(C, Vote(Term(64), Millis(0), copy_of(5, lag_ms=Millis(70))))
     assert age_of(C) == 70
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert copy_of_peer(member.state, member.state.peer(C), member.now) is None
 
 
@@ -243,7 +243,7 @@ def asked(effects: tuple[Effect, ...]) -> Run:
 def ended(member: Member, outcome: Outcome, because: str = "out of reach") -> tuple[Effect, ...]:
     run = member.state.gate.run
     assert run is not None
-    return member.feed(CommandFinished(run.id, outcome, because))
+    return member.feed(ActionFinished(run.id, outcome, because))
 
 
 def stored(member: Member) -> tuple[Effect, ...]:
@@ -271,7 +271,7 @@ def dead(member: Member) -> ControlleeChanged:
 def test_where_nothing_is_replicated_there_is_no_gate() -> None:
     """A member's standing says so, and what a daemon of another configuration says is not heard."""
     member = leader_of(rules_of(), B)
-    assert standing_of(member.rules, member.state, member.now).replica is None
+    assert peer_state_of(member.rules, member.state, member.now).replica is None
     assert member.feed(ReplicaChanged(copy_of(1, problem="no"))) == ()
     assert member.state.replica is None
     assert member.state.leading is not None
@@ -299,7 +299,7 @@ def test_state_that_is_current_needs_a_permit_too(
 ) -> None:
     """Ready, and no voter holds or knows anything newer: the log speaks of no wait."""
     member, effects = elected(copy_of(5), said, voted)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
     assert not of(effects, Start)
     assert "does not start yet" not in reasons(effects)
     assert of(permitted(member), Start)
@@ -321,7 +321,7 @@ def test_a_winner_that_may_lack_something_asks_first(
 ) -> None:
     """Whatever tells it so: a standing, a vote, what anybody knows of, or its own daemon."""
     member, effects = elected(own, said, voted)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
     assert not of(effects, Start)
     assert why in reasons(effects)
     assert member.state.controllee.state is ControlleeState.STARTING
@@ -347,53 +347,53 @@ def test_who_reaches_too_few_has_not_seen_the_end_of_a_leader() -> None:
         member.now = Millis(member.now + 10_000)
         member.feed(Tick(member.now))
         assert leader_update(rules, member.state).leader == leader
-        member.hear(C, Report(standing()))
+        member.hear(C, Report(peer_state()))
         assert leader_update(rules, member.state).leader is None
 
 
 def test_a_vote_of_a_stranger_to_replication_tells_nothing() -> None:
     """An older member votes without naming a state: what it said before stands."""
     _, effects = elected(copy_of(5), copy_of(6), None)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
 
 
 def test_what_a_peer_had_that_is_gone_is_known_of() -> None:
     """Nothing is started on a machine without a copy because who had one is dead."""
     member, _ = elected(copy_of(5), copy_of(5))
-    member.hear(C, Report(standing(replica=copy_of(9))))
+    member.hear(C, Report(peer_state(replica=copy_of(9))))
     member.wait(3001)
     assert newest_heard(member.state) == copy_of(9).version
 
 
 def test_prepared_state_is_started_on() -> None:
     """HAD_PRE_START comes after it."""
-    rules = replace(RULES, errands=(CommandKind.PRE_START,))
+    rules = replace(RULES, actions=(ActionKind.PRE_START,))
     member, _ = elected(copy_of(5), copy_of(6), rules=rules)
     member.feed(ReplicaChanged(copy_of(6)))
     effects = ended(member, DONE, "12 s of changes are lost")
-    assert asked(effects).errand is CommandKind.PRE_START
+    assert asked(effects).action is ActionKind.PRE_START
     assert "its state is ready after 0.0 s: 64.6; 12 s of changes" in reasons(effects)
     hook = member.state.hooks.running
     assert hook is not None
-    assert of(member.feed(CommandFinished(hook.id, DONE)) + stored(member), Start)
+    assert of(member.feed(ActionFinished(hook.id, DONE)) + stored(member), Start)
 
 
 def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:
     """Once: what the daemon then gives up does not hold the start back again."""
-    rules = replace(RULES, errands=(CommandKind.PRE_START,))
+    rules = replace(RULES, actions=(ActionKind.PRE_START,))
     member, _ = elected(copy_of(5), rules=rules)
     effects = permitted(member)
     member.feed(ReplicaChanged(copy_of(5, known=version(64, 6))))
-    assert asked(member.feed(CommandFinished(asked(effects).id, DONE))).errand is PREPARE
+    assert asked(member.feed(ActionFinished(asked(effects).id, DONE))).action is PREPARE
     hook = asked(ended(member, DONE, "64.6 is given up"))
-    assert of(member.feed(CommandFinished(hook.id, DONE)) + stored(member), Start)
+    assert of(member.feed(ActionFinished(hook.id, DONE)) + stored(member), Start)
 
 
 def test_a_first_state_of_all_is_prepared_too() -> None:
     """Nothing was ever kept: the daemon agrees."""
     nothing = copy_of(1, version=None, known=None, ready=False)
     member, effects = elected(nothing)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
     effects = permitted(member)
     assert of(effects, Start)
     assert "nothing kept before" in reasons(effects)
@@ -417,14 +417,14 @@ def test_state_that_is_not_ready_is_asked_for_again(outcome: Outcome) -> None:
     assert "not ready: out of reach" in reasons(ended(member, outcome))
     assert not of(member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(9)))), Run)
     assert not of(
-        member.feed(CommandFinished(first.id, DONE)), Start
+        member.feed(ActionFinished(first.id, DONE)), Start
     )  # An answer that comes too late.
     effects = ()
     for _ in range(6):
         effects += member.wait(500)
         ack(member, B)
     again = asked(effects)
-    assert (again.errand, again.term) == (PREPARE, member.state.term)
+    assert (again.action, again.term) == (PREPARE, member.state.term)
     assert again.id > first.id
     assert reasons(ended(member, outcome)) == ""
     assert member.state.role is Role.LEADER
@@ -435,7 +435,7 @@ def test_what_was_lacking_is_there_now() -> None:
     member, _ = elected(copy_of(5), copy_of(4, known=version(64, 6)))
     ended(member, FAILED)
     member.feed(ReplicaChanged(copy_of(6)))
-    assert asked(member.wait(1)).errand is PREPARE
+    assert asked(member.wait(1)).action is PREPARE
 
 
 def test_the_leadership_goes_to_who_can_start_with_the_state() -> None:
@@ -471,7 +471,7 @@ def test_nobody_gets_it_who_could_not_start_either(theirs: Replica | None) -> No
 def test_a_drained_holder_is_no_heir() -> None:
     """It may hold the newest state, and must not lead."""
     member, _ = elected(copy_of(5), copy_of(6))
-    member.hear(B, Report(standing(replica=copy_of(6), drained=True)))
+    member.hear(B, Report(peer_state(replica=copy_of(6), drained=True)))
     ended(member, FAILED)
     assert member.state.leaving is None
 
@@ -542,7 +542,7 @@ def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem="STATE_FILE is empty")))
     member.feed(SILENCE)
     member.feed(exits(member))
-    assert asked(member.wait(1)).errand is PREPARE
+    assert asked(member.wait(1)).action is PREPARE
     assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
     assert member.state.leaving is None
 
@@ -557,7 +557,7 @@ def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> 
     for event in silence:
         member.feed(event)
     effects = member.feed(Restart(9, "upgraded")) if by_restart else resume(member)
-    assert asked((*effects, *member.wait(1))).errand is PREPARE
+    assert asked((*effects, *member.wait(1))).action is PREPARE
     assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
     member.feed(ReplicaChanged(copy_of(6)))
     member.wait(1)
@@ -580,7 +580,7 @@ def test_a_start_after_a_backoff_asks_the_daemon() -> None:
     member = backing_off()
     assert leader_update(member.rules, member.state).stopped
     effects = member.wait(member.state.restart_at - member.state.now)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
     assert not of(effects, Start)
     assert of(ended(member, DONE), Start)
     assert not leader_update(member.rules, member.state).stopped
@@ -596,11 +596,11 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     """Seed 406181: it would have started on its own files, and replaced the newer ones."""
     member, _ = elected(copy_of(5))
     permitted(member)
-    member.hear(C, Report(standing(fit=False)))
-    member.hear(B, Report(standing(fit=False)))
+    member.hear(C, Report(peer_state(fit=False)))
+    member.hear(B, Report(peer_state(fit=False)))
     member.feed(replace(exits(member), exec_failed=True))
     assert member.state.restart_at is not None
-    member.hear(B, Report(standing(replica=copy_of(9))))
+    member.hear(B, Report(peer_state(replica=copy_of(9))))
     member.state = replace(member.state, restart_at=member.state.now)
     effects = member.wait(1)
     assert of(effects, EndLeadership)
@@ -611,10 +611,10 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
 def test_a_state_that_is_heard_of_during_the_preparation_is_asked_about() -> None:
     """Seed 418764: the daemon's answer was about less. It is asked once more, not for ever."""
     member, _ = elected(Replica())
-    member.hear(B, Report(standing(replica=copy_of(9))))
+    member.hear(B, Report(peer_state(replica=copy_of(9))))
     effects = ended(member, DONE)
     assert not of(effects, Start)
-    assert asked(effects).errand is PREPARE
+    assert asked(effects).action is PREPARE
     assert of(permitted(member), Start)
 
 
@@ -622,7 +622,7 @@ def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
     member = running(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, forgotten_term=257)))
     assert leader_update(RULES, member.state).term == 320
-    assert standing_of(RULES, member.state, member.now).known_term == 320
+    assert peer_state_of(RULES, member.state, member.now).known_term == 320
 
 
 def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
@@ -656,7 +656,7 @@ def test_a_start_that_finds_no_state_has_it_brought_back() -> None:
         member.feed(gone)
         assert len(member.state.exits) == crashes
         member.feed(ReplicaChanged(copy_of(5, ready=False)))
-        assert asked(member.wait(1_000)).errand is PREPARE
+        assert asked(member.wait(1_000)).action is PREPARE
         member.feed(ReplicaChanged(copy_of(5)))
         keep_leading(member, 100, B, C)
         assert of(ended(member, Outcome.DONE), Start)
@@ -680,12 +680,12 @@ def test_silence_after_a_refusal_is_no_consent() -> None:
 # --- the end ---
 
 
-def leaving(*hooks: CommandKind) -> Member:
+def leaving(*hooks: ActionKind) -> Member:
     """A handover to B is under way."""
     own = copy_of(5)
-    member = running(own, said=own, rules=replace(RULES, errands=hooks))
+    member = running(own, said=own, rules=replace(RULES, actions=hooks))
     for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
-        member.feed(CommandFinished(run.id, DONE))
+        member.feed(ActionFinished(run.id, DONE))
     return member
 
 
@@ -694,35 +694,35 @@ def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:
     member = running(copy_of(5), said=copy_of(5))
     agree(member, B, C)
     for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
-        member.feed(CommandFinished(run.id, DONE))
+        member.feed(ActionFinished(run.id, DONE))
     (run,) = of(member.feed(dead(member)), Run)
     member.rules = replace(rules_of(A, Arbitration.NONE, (A, C)), replicates=True)
     member.hear(C, OffersConfig(config_of(A, C, term=130, number=9)))
     assert [peer.name for peer in member.state.peers] == [C]
-    (word, *_) = sent(member.feed(CommandFinished(run.id, UNKNOWN, "no answer")), Resign)
+    (word, *_) = sent(member.feed(ActionFinished(run.id, UNKNOWN, "no answer")), Resign)
     assert word.successor is None
 
 
-def comparing(*hooks: CommandKind) -> tuple[Member, Run]:
+def comparing(*hooks: ActionKind) -> tuple[Member, Run]:
     own = copy_of(5)
-    member = running(own, said=own, rules=replace(RULES, errands=hooks))
+    member = running(own, said=own, rules=replace(RULES, actions=hooks))
     effects = member.feed(Handover(1, B, "an upgrade"))
     assert not of(effects, EndLeadership)
-    assert asked(effects).errand is CommandKind.COMPARE_STATE
+    assert asked(effects).action is ActionKind.COMPARE_STATE
     return member, asked(effects)
 
 
 @pytest.mark.parametrize("outcome", [DONE, FAILED, UNKNOWN])
 def test_the_files_are_compared_while_the_scheduler_still_serves(outcome: Outcome) -> None:
     member, run = comparing()
-    assert of(member.feed(CommandFinished(run.id, outcome)), EndLeadership)
+    assert of(member.feed(ActionFinished(run.id, outcome)), EndLeadership)
 
 
 def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
     """It may turn clients away."""
-    member, run = comparing(CommandKind.PRE_STOP)
-    effects = member.feed(CommandFinished(run.id, DONE))
-    assert asked(effects).errand is CommandKind.PRE_STOP
+    member, run = comparing(ActionKind.PRE_STOP)
+    effects = member.feed(ActionFinished(run.id, DONE))
+    assert asked(effects).action is ActionKind.PRE_STOP
     assert not of(effects, EndLeadership)
 
 
@@ -739,7 +739,7 @@ def test_the_last_state_goes_to_the_successor_before_the_last_word() -> None:
     member = leaving()
     effects = member.feed(dead(member))
     run = asked(effects)
-    assert (run.errand, run.old, run.new) == (FLUSH, A, B)
+    assert (run.action, run.old, run.new) == (FLUSH, A, B)
     assert not sent(effects, Resign)
     member.feed(ReplicaChanged(copy_of(6)))
     effects = ended(member, DONE, "")
@@ -749,15 +749,15 @@ def test_the_last_state_goes_to_the_successor_before_the_last_word() -> None:
 
 def test_hooks_come_before_the_last_copy() -> None:
     """HAD_POST_STOP may still write."""
-    member = leaving(CommandKind.POST_STOP)
+    member = leaving(ActionKind.POST_STOP)
     boot_hook = member.state.hooks.running
     assert boot_hook is not None
-    effects = member.feed(CommandFinished(boot_hook.id, DONE))
+    effects = member.feed(ActionFinished(boot_hook.id, DONE))
     effects = member.feed(dead(member))
-    assert asked(effects).errand is CommandKind.POST_STOP
+    assert asked(effects).action is ActionKind.POST_STOP
     hook = member.state.hooks.running
     assert hook is not None
-    assert asked(member.feed(CommandFinished(hook.id, DONE))).errand is FLUSH
+    assert asked(member.feed(ActionFinished(hook.id, DONE))).action is FLUSH
 
 
 @pytest.mark.parametrize("outcome", [FAILED, UNKNOWN])
@@ -798,7 +798,7 @@ def test_authority_that_ends_during_the_last_copy_drops_it() -> None:
 def test_nobody_in_particular_takes_the_last_copy() -> None:
     """Whoever is reached."""
     member = running(copy_of(5), said=copy_of(5))
-    member.hear(B, Report(standing(replica=copy_of(5), drained=True)))
+    member.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     member.feed(Drain(1, True, "maintenance", force=True))
     assert asked(member.feed(dead(member))).new is None
     assert "is at another member" in reasons(ended(member, DONE, ""))
@@ -877,7 +877,7 @@ def test_a_handover_to_who_cannot_have_the_last_changes_is_refused(
 def test_the_successor_is_one_that_can_have_the_last_changes() -> None:
     """Though another one is more senior."""
     member = running(copy_of(5), said=copy_of(5))
-    member.hear(C, Report(standing(replica=copy_of(5))))
+    member.hear(C, Report(peer_state(replica=copy_of(5))))
     member.feed(ReplicaChanged(apart(B)))
     (answer,) = of(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
     assert (answer.ok, C in answer.text) == (True, True)
@@ -899,7 +899,7 @@ def test_where_nobody_follows_the_last_changes_may_be_lost() -> None:
     """The last member of all, or one that is followed by a member without any copy."""
     for said, drained in ((copy_of(5), True), (Replica(), False)):
         member = running(copy_of(5), said=said)
-        member.hear(B, Report(standing(replica=said, drained=drained)))
+        member.hear(B, Report(peer_state(replica=said, drained=drained)))
         member.feed(Shutdown("SIGTERM"))
         member.feed(dead(member))
         assert "what NEGOTIATOR wrote last may be lost" in reasons(ended(member, FAILED))
@@ -912,10 +912,10 @@ def test_a_planned_move_may_be_worth_a_moments_wait() -> None:
     assert not lacks_daemon(RULES, member.state, Name("stranger:1"))
     for own, theirs in ((apart(B), copy_of(5)), (copy_of(5), copy_of(5, problem="silent"))):
         member.feed(ReplicaChanged(own))
-        member.hear(B, Report(standing(replica=theirs)))
+        member.hear(B, Report(peer_state(replica=theirs)))
         assert lacks_daemon(RULES, member.state, B)
         assert lacks_daemon(RULES, member.state, None)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     assert not lacks_daemon(RULES, member.state, B)
     assert not lacks_daemon(RULES, standby(copy_of(5, problem="silent")).state, B)
     assert not lacks_daemon(rules_of(), leader_of(rules_of(), B).state, B)
@@ -925,7 +925,7 @@ def test_peers_are_not_told_of_daemons_whose_member_is_gone_too() -> None:
     """They see that by themselves, and most lists have members that are off."""
     member = running(copy_of(5), said=copy_of(5))
     member.feed(ReplicaChanged(apart(B, C)))
-    assert standing_of(RULES, member.state, member.now).replica == apart(B)
+    assert peer_state_of(RULES, member.state, member.now).replica == apart(B)
 
 
 def test_a_peer_that_says_nothing_of_its_state_is_not_held_back() -> None:
@@ -937,10 +937,10 @@ def test_a_peer_that_says_nothing_of_its_state_is_not_held_back() -> None:
 def test_the_successor_is_the_most_senior_whose_state_is_good_enough() -> None:
     """The most senior of all if none is."""
     member = running(copy_of(5), said=copy_of(3, lag_ms=Millis(400_000)))
-    member.hear(C, Report(standing(replica=copy_of(4, lag_ms=Millis(100)))))
+    member.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=Millis(100)))))
     (answer,) = of(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
     assert C in answer.text
-    member.hear(C, Report(standing(replica=copy_of(4, lag_ms=Millis(400_000)))))
+    member.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=Millis(400_000)))))
     (answer,) = of(member.feed(Handover(1, None, "", force=True, dry_run=True)), Answer)
     assert B in answer.text
 
@@ -950,7 +950,7 @@ def test_the_primary_gets_its_place_back_with_current_state_only() -> None:
     rules = replace(RULES, me=B, use_primary=True)
     member, _ = elected_junior(rules)
     for replica, gets in ((Replica(), False), (apart(B), False), (copy_of(5), True)):
-        member.hear(A, Report(standing(replica=replica)))
+        member.hear(A, Report(peer_state(replica=replica)))
         member.hear(A, AskHandover(member.state.term, "the primary is back"))
         assert (member.state.leaving is not None) is gets
 
@@ -959,12 +959,12 @@ def elected_junior(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
     """B leads by the vote of C."""
     member = Member(rules)
     member.feed(ReplicaChanged(copy_of(5)))
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(LISTEN - 1)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     member.wait(500)
     assert member.state.candidacy is not None
-    member.hear(C, PreVoteReply(member.state.candidacy.since, None, standing()))
+    member.hear(C, PreVoteReply(member.state.candidacy.since, None, peer_state()))
     candidacy = member.state.candidacy
     member.hear(C, Vote(candidacy.term, candidacy.since))
     effects = member.feed(Persisted(member.state.record.serial))
@@ -1051,7 +1051,7 @@ def test_the_daemon_hears_that_no_controllee_runs_while_the_last_copy_is_made() 
     member = leaving()
     assert not leader_update(RULES, member.state).stopped
     effects = member.feed(dead(member))
-    assert asked(effects).errand is FLUSH
+    assert asked(effects).action is FLUSH
     told = leader_update(RULES, member.state)
     assert (told.leads, told.started, told.stopped) == (True, True, True)
 

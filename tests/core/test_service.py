@@ -13,7 +13,7 @@ from hadelect.core.events import (
     ServiceLogged,
 )
 from hadelect.core.messages import Alive, JobIds, ServiceReport
-from hadelect.core.queries import standing_of
+from hadelect.core.queries import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
@@ -32,7 +32,7 @@ def running():
 def test_a_leader_tells_new_job_ids_at_once():
     leader, report = running(), ServiceReport(ids=JobIds(1, 10_000))
     assert [
-        alive.standing.service for alive in sent(leader.feed(ServiceChanged(report)), Alive, B)
+        alive.peer_state.service for alive in sent(leader.feed(ServiceChanged(report)), Alive, B)
     ] == [report]
     assert not sent(leader.feed(ServiceChanged(ServiceReport("no munge", ids=report.ids))), Alive)
 
@@ -40,7 +40,7 @@ def test_a_leader_tells_new_job_ids_at_once():
 def test_its_faults_degrade_the_pool():
     member = Member(rules_of())
     member.feed(ServiceChanged(ServiceReport(faults=("users are not served",))))
-    assert standing_of(member.rules, member.state, member.now).faults == ("users are not served",)
+    assert peer_state_of(member.rules, member.state, member.now).faults == ("users are not served",)
 
 
 def test_the_module_writes_into_the_history():

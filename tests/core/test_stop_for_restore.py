@@ -2,10 +2,10 @@
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
 from hadelect.core.events import ReadinessChanged, Restart, Shutdown
-from hadelect.core.queries import is_idle, standing_of
+from hadelect.core.queries import is_idle, peer_state_of
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import leader_update
-from hadelect.core.vocabulary import CommandKind, ControlleeState
+from hadelect.core.vocabulary import ActionKind, ControlleeState
 from tests.core.member import B, Member, leader_of, of, rules_of
 from tests.core.test_commands import DONE, begins, ended, running_with, tree
 from tests.core.test_hold import PAUSE, holding, resume
@@ -25,14 +25,14 @@ def test_it_stays_stopped_without_a_pause_and_the_next_start_asks_the_daemon() -
     assert of(stop(member), EndRun)
     assert not of((*tree(member, ControlleeState.STOPPED), *member.wait(100)), Start)
     assert leader_update(RULES, member.state).stopped
-    assert asked((*member.feed(Restart(4, "done")), *member.wait(1))).errand is PREPARE
+    assert asked((*member.feed(Restart(4, "done")), *member.wait(1))).action is PREPARE
 
 
 def test_a_stop_that_is_given_up_before_the_scheduler_has_ended_is_a_restart() -> None:
     member = running(copy_of(5))
     stop(member)
     assert is_obeyed(member.feed(Restart(4, "cancelled")))
-    assert asked((*tree(member, ControlleeState.STOPPED), *member.wait(1))).errand is PREPARE
+    assert asked((*tree(member, ControlleeState.STOPPED), *member.wait(1))).action is PREPARE
 
 
 def test_so_is_one_whose_pause_ends_before_the_scheduler_has() -> None:
@@ -43,8 +43,8 @@ def test_so_is_one_whose_pause_ends_before_the_scheduler_has() -> None:
 
 
 def test_after_the_next_start_a_crash_is_answered_again() -> None:
-    member = running_with(CommandKind.PRE_STOP)
-    assert begins(stop(member)) == [CommandKind.PRE_STOP]
+    member = running_with(ActionKind.PRE_STOP)
+    assert begins(stop(member)) == [ActionKind.PRE_STOP]
     assert of(ended(member, DONE), EndRun)
     tree(member, ControlleeState.STOPPED)
     member.feed(Restart(4, "done"))
@@ -71,7 +71,7 @@ def test_a_start_that_waits_for_its_state_is_called_off() -> None:
 
 
 def test_nothing_is_stopped_while_it_starts_or_stops_or_runs_elsewhere() -> None:
-    leaving, stopping = running_with(), running_with(CommandKind.PRE_STOP)
+    leaving, stopping = running_with(), running_with(ActionKind.PRE_STOP)
     leaving.feed(Shutdown("an upgrade"))
     stop(stopping)
     for member in (Member(rules_of()), leader_of(rules_of(), B), leaving, stopping):
@@ -81,8 +81,8 @@ def test_nothing_is_stopped_while_it_starts_or_stops_or_runs_elsewhere() -> None
 def test_a_leader_tells_its_peers_why_it_is_not_ready_only_while_it_runs_nothing() -> None:
     member = running(copy_of(5))
     member.feed(ReadinessChanged("a restore is not finished"))
-    assert not standing_of(RULES, member.state, member.state.now).unready_because
+    assert not peer_state_of(RULES, member.state, member.state.now).unready_because
     stop(member)
     tree(member, ControlleeState.STOPPED)
-    told = standing_of(RULES, member.state, member.state.now)
+    told = peer_state_of(RULES, member.state, member.state.now)
     assert told.unready_because == "a restore is not finished"

@@ -14,7 +14,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import has_learned, known_term, next_own_term, obstacle, standing_of
+from hadelect.core.queries import has_learned, known_term, next_own_term, obstacle, peer_state_of
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.vocabulary import (
     MAX_TERM,
@@ -37,11 +37,11 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     reasons,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 
 NONE = Arbitration.NONE
@@ -60,7 +60,7 @@ def next_of(member: Member) -> int:
 
 
 def said_of(member: Member) -> PeerState:
-    return standing_of(member.rules, member.state, member.now)
+    return peer_state_of(member.rules, member.state, member.now)
 
 
 @pytest.mark.parametrize("nonsense", [BEYOND, 2**52, MAX_TERM])
@@ -68,23 +68,23 @@ def test_what_cannot_be_is_not_counted(nonsense: int) -> None:
     """However often it is said; what another says beside it counts."""
     member = member_of()
     for _ in range(3):
-        member.hear(B, Report(standing(known_term=Term(nonsense))))
+        member.hear(B, Report(peer_state(known_term=Term(nonsense))))
         assert next_of(member) == 704
-    member.hear(C, Report(standing(known_term=Term(1280))))
+    member.hear(C, Report(peer_state(known_term=Term(1280))))
     assert next_of(member) == 1344
 
 
 def test_what_can_be_counts_whole() -> None:
     """Up to a leap above what is proven."""
     member = member_of()
-    member.hear(B, Report(standing(known_term=MOST)))
+    member.hear(B, Report(peer_state(known_term=MOST)))
     assert next_of(member) == MOST + 64
 
 
 def test_what_others_know_is_not_passed_on() -> None:
     """Nobody's nonsense comes back to us by way of a third member."""
     member = member_of()
-    member.hear(B, Report(standing(known_term=Term(1280))))
+    member.hear(B, Report(peer_state(known_term=Term(1280))))
     assert said_of(member).known_term == OWN
 
 
@@ -101,7 +101,7 @@ def test_who_was_not_heard_for_a_lease_is_not_counted() -> None:
     """But who has lost its record counts whomever it learned from."""
     for found, term in ((REMEMBERS, 704), (None, 1344)):
         member = Member(rules_of(A), found=found)
-        member.hear(B, Report(standing(known_term=Term(1280))))
+        member.hear(B, Report(peer_state(known_term=Term(1280))))
         member.now = Millis(3000)
         assert next_of(member) == term
 
@@ -131,7 +131,7 @@ def test_who_lost_its_record_learns_nothing_from_nonsense() -> None:
     """Its own last term may be hidden by it."""
     member = Member(rules_of(A), found=None)
     learned = [
-        Report(standing(never_saw_leader=False, known_term=Term(known))) for known in (128, 2**52)
+        Report(peer_state(never_saw_leader=False, known_term=Term(known))) for known in (128, 2**52)
     ]
     member.hear(B, learned[0])
     member.hear(C, learned[1])
@@ -144,10 +144,10 @@ def test_who_lost_its_record_learns_nothing_from_nonsense() -> None:
 def test_people_hear_of_nonsense_once() -> None:
     """And of another one no more often than every ten seconds."""
     member = member_of()
-    word = Report(standing(known_term=BEYOND))
+    word = Report(peer_state(known_term=BEYOND))
     assert f"knows term {BEYOND}, which cannot be" in reasons(member.hear(B, word))
     assert not of(member.hear(B, word), Emit)
-    other = Report(standing(known_term=MAX_TERM))
+    other = Report(peer_state(known_term=MAX_TERM))
     assert not of(member.hear(B, other), Emit)
     member.now = Millis(10_000)
     assert not of(member.hear(B, word), Emit)
@@ -160,13 +160,13 @@ def test_people_hear_of_nonsense_once() -> None:
 def test_a_refusal_with_nonsense_is_a_refusal() -> None:
     """The candidate does not run after it: the others' votes are enough."""
     member = Member(rules_of(A, members=(A, B, C, D)), found=REMEMBERS)
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(LISTEN + 500)
     assert member.state.candidacy is not None
-    asked = PreVoteReply(member.state.candidacy.since, None, standing())
+    asked = PreVoteReply(member.state.candidacy.since, None, peer_state())
     member.hear(B, asked)
     (claim,) = sent(member.hear(C, asked), VoteRequest, B)
-    nonsense = Refused(claim.term, VoteDenial.OLD_TERM, standing(known_term=MAX_TERM))
+    nonsense = Refused(claim.term, VoteDenial.OLD_TERM, peer_state(known_term=MAX_TERM))
     assert member.hear(D, nonsense)[1:] == ()  # The first: people are told.
     for peer in (B, C):
         member.hear(peer, Vote(claim.term, claim.sent_at))
@@ -178,7 +178,7 @@ def test_a_refusal_with_nonsense_is_a_refusal() -> None:
 def test_a_rumour_with_nonsense_is_none(arbitration: Arbitration) -> None:
     """Else the real leader's Alives would be older than it, for ever."""
     member = member_of(arbitration)
-    member.hear(B, Report(standing(term=Term(2**50), leader=C)))
+    member.hear(B, Report(peer_state(term=Term(2**50), leader=C)))
     assert (member.state.leader, member.state.term) == (None, 0)
     member.hear(C, say_alive(C, 706))
     assert (member.state.leader, member.state.term) == (C, 706)
@@ -187,10 +187,10 @@ def test_a_rumour_with_nonsense_is_none(arbitration: Arbitration) -> None:
 def test_a_leader_that_cannot_be_is_not_followed_from_hearsay() -> None:
     """A pre-vote's refusal names it: the member waits, and follows nobody."""
     member = member_of()
-    member.hear(B, Report(standing()))
+    member.hear(B, Report(peer_state()))
     member.wait(LISTEN)
     assert member.state.candidacy is not None
-    said = standing(term=Term(2**50), leader=C)
+    said = peer_state(term=Term(2**50), leader=C)
     member.hear(B, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
     assert (member.state.leader, member.state.term) == (None, 0)
@@ -200,7 +200,7 @@ def test_a_leader_that_cannot_be_is_not_followed_from_hearsay() -> None:
 def test_a_rival_that_cannot_be_ends_no_leadership(arbitration: Arbitration) -> None:
     """Unless it says so itself."""
     member = leader_of(rules_of(B, arbitration), A, C)
-    nonsense = standing(term=Term(2**50), leader=A)
+    nonsense = peer_state(term=Term(2**50), leader=A)
     member.hear(C, Report(nonsense))
     assert member.role() is Role.LEADER
     member.hear(A, Report(replace(nonsense, role=Role.LEADER)))
@@ -211,7 +211,7 @@ def test_mode_none_nonsense_makes_no_leader_take_a_higher_term() -> None:
     """Neither of those who follow it, nor of those who follow nobody."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
     assert not of(ack(member, B, known_term=BEYOND), Persist)
-    assert not of(member.hear(C, Report(standing(known_term=BEYOND))), Persist)
+    assert not of(member.hear(C, Report(peer_state(known_term=BEYOND))), Persist)
 
 
 def test_mode_none_a_senior_leader_that_cannot_be_takes_no_follower_away() -> None:
@@ -219,7 +219,7 @@ def test_mode_none_a_senior_leader_that_cannot_be_takes_no_follower_away() -> No
     member = Member(rules_of(C, NONE))
     member.follow(B, 65)
     for term, leader in ((2**50, B), (128, A)):
-        member.hear(A, Report(standing(term=Term(term), leader=A)))
+        member.hear(A, Report(peer_state(term=Term(term), leader=A)))
         assert member.state.leader == leader
 
 

@@ -18,9 +18,9 @@ from hadelect.core.effects import (
     carry_out,
 )
 from hadelect.core.events import (
+    ActionFinished,
     ActivationChanged,
     ChangePool,
-    CommandFinished,
     ControlleeChanged,
     DeathNotice,
     Drain,
@@ -94,7 +94,7 @@ from hadelect.core.vocabulary import (
     Term,
     VoteDenial,
 )
-from tests.core.member import A, B, C, D, proof_of, rules_of, say_alive, standing
+from tests.core.member import A, B, C, D, peer_state, proof_of, rules_of, say_alive
 
 T64 = Term(64)
 PAUSE = Hold(A, is_pause=True, because="why", since=1)
@@ -114,7 +114,7 @@ EVENTS: list[tuple[Event, str]] = [
         ControlleeChanged(T64, ControlleeState.STOPPED, because="exit 1"),
         "its scheduler of term 64 is stopped: exit 1",
     ),
-    (CommandFinished(2, Outcome.FAILED, "exit 1"), "command 2 is failed: exit 1"),
+    (ActionFinished(2, Outcome.FAILED, "exit 1"), "command 2 is failed: exit 1"),
     (ReplicationLogged("all is kept"), "its replication daemon says: all is kept"),
     (Persisted(3), "record 3 is on disk"),
     (PersistFailed(3, "full"), "record 3 was not written: full"),
@@ -141,22 +141,22 @@ NOW = Millis(5)
 IDENTITY = rules_of().identity
 MESSAGES: list[tuple[Message, str]] = [
     (Hello(IDENTITY, "0.1.0", "x"), "hello from version 0.1.0"),
-    (Report(standing()), "report: PASSIVE term 0"),
+    (Report(peer_state()), "report: PASSIVE term 0"),
     (say_alive(A, 64), "alive, term 64"),
-    (AliveAck(T64, NOW, Millis(3000), standing()), "heard alive of term 64, follows nobody"),
+    (AliveAck(T64, NOW, Millis(3000), peer_state()), "heard alive of term 64, follows nobody"),
     (Leader(T64, NOW, ""), "I am leader of term 64"),
-    (PreVote(NOW, None, None, standing()), "would you vote for me?"),
-    (PreVoteReply(NOW, None, standing()), "would"),
-    (PreVoteReply(NOW, VoteDenial.MUTE, standing()), "would not: MUTE"),
+    (PreVote(NOW, None, None, peer_state()), "would you vote for me?"),
+    (PreVoteReply(NOW, None, peer_state()), "would"),
+    (PreVoteReply(NOW, VoteDenial.MUTE, peer_state()), "would not: MUTE"),
     (VoteRequest(T64, NOW, NOW, "", None), "vote for me in term 64"),
     (Vote(T64, NOW), "votes in term 64"),
-    (Refused(T64, VoteDenial.OLD_TERM, standing()), "no vote in term 64: OLD_TERM"),
+    (Refused(T64, VoteDenial.OLD_TERM, peer_state()), "no vote in term 64: OLD_TERM"),
     (Withdraw(T64), "withdraws from term 64"),
     (Resign(proof_of(A, 64), B, "why"), f"resigns from term 64 in favour of {B}: why"),
     (Resign(proof_of(A, 64), None, "why"), "resigns from term 64: why"),
     (AskHandover(T64, "back"), "asks for a handover of term 64: back"),
-    (AskState(Millis(7), standing()), "how do you stand now?"),
-    (StateReply(Millis(7), standing(drained=True)), "stands as PASSIVE, drained"),
+    (AskState(Millis(7), peer_state()), "how do you stand now?"),
+    (StateReply(Millis(7), peer_state(drained=True)), "stands as PASSIVE, drained"),
     (OffersConfig(CONFIG), "the pool has list 3 of term 64"),
     (HoldsConfig(CONFIG.id), "has list 3 of term 64 on disk"),
     (ProposesLease(Millis(2500), "its file has changed"), "proposes a lease of 2.5 s"),

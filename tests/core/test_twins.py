@@ -8,9 +8,9 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership import twins
 from hadelect.core.membership.pool_config import rules_in_force, settings_with
 from hadelect.core.messages import Hello, Report
-from hadelect.core.queries import standing_of
+from hadelect.core.queries import peer_state_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
-from tests.core.member import A, B, C, Member, ack, reasons, rules_of, standing
+from tests.core.member import A, B, C, Member, ack, peer_state, reasons, rules_of
 from tests.core.test_pool_config import agree, agreed, config_of
 
 RULES = replace(rules_of(), machine="a")
@@ -46,7 +46,7 @@ def counted(member):
 
 
 def says(member):
-    return standing_of(rules_in_force(member.rules, member.state), member.state, member.now)
+    return peer_state_of(rules_in_force(member.rules, member.state), member.state, member.now)
 
 
 def pinned():
@@ -134,8 +134,8 @@ def test_what_the_other_machine_says_is_not_heard():
     """Its stream began before this member learned of the choice."""
     leader = pinned()
     leader.hear(C, hello("d"))
-    leader.hear(C, Report(standing(drained=True)))
-    assert not leader.state.peer(C).standing.drained
+    leader.hear(C, Report(peer_state(drained=True)))
+    assert not leader.state.peer(C).peer_state.drained
 
 
 @pytest.mark.parametrize(

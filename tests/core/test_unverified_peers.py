@@ -7,7 +7,7 @@ from hadelect.core.events import HandshakeFailed
 from hadelect.core.messages import Report
 from hadelect.core.queries import unverified_peer
 from hadelect.core.vocabulary import Arbitration, Role
-from tests.core.member import A, B, C, D, Member, reasons, rules_of, standing
+from tests.core.member import A, B, C, D, Member, peer_state, reasons, rules_of
 from tests.core.test_pool_config import config_of
 
 FAILED = HandshakeFailed(B, "a hadelect of another authority answers")
@@ -27,7 +27,7 @@ def test_a_verified_majority_is_enough():
     member = Member(NONE, found=None)
     member.feed(FAILED)
     assert unverified_peer(NONE, member.state)
-    member.hear(C, Report(standing()))
+    member.hear(C, Report(peer_state()))
     assert not unverified_peer(NONE, member.state)
 
 

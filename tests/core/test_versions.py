@@ -33,30 +33,30 @@ def lived(
     steps: list[int], start: Lineage | None = None, mark: str = "", store: int = 1
 ) -> list[Lineage]:
     """Every line that such a history passes through."""
-    lines: list[Lineage] = []
-    line, term = start, start.version.term if start else 1
+    lineages: list[Lineage] = []
+    lineage, term = start, start.version.term if start else 1
     for number, step in enumerate(steps):
         term += step
-        line = continued(line, Term(term), f"{mark}{number:x}", store)
-        lines.append(line)
-    return lines
+        lineage = continued(lineage, Term(term), f"{mark}{number:x}", store)
+        lineages.append(lineage)
+    return lineages
 
 
 @given(steps=histories)
 def test_a_line_contains_all_it_was_made_from_and_nothing_later(steps: list[int]) -> None:
     """Of any two versions of one history the later contains the earlier, never the reverse."""
-    lines = lived(steps)
-    for number, line in enumerate(lines):
-        forgotten = sum(lines[k].version.term != line.version.term for k in range(number))
+    lineages = lived(steps)
+    for number, lineage in enumerate(lineages):
+        forgotten = sum(lineages[k].version.term != lineage.version.term for k in range(number))
         if forgotten <= ENDS_KEPT:
-            assert all(contains(line, older) for older in lines[: number + 1])
-        assert not any(contains(line, later) for later in lines[number + 1 :])
+            assert all(contains(lineage, older) for older in lineages[: number + 1])
+        assert not any(contains(lineage, later) for later in lineages[number + 1 :])
 
 
 @given(steps=histories)
 def test_every_version_is_newer_than_those_before(steps: list[int]) -> None:
     """A history only goes up, in the order that the pool compares by."""
-    places = [line.version.place for line in lived(steps)]
+    places = [lineage.version.place for lineage in lived(steps)]
     assert places == sorted(set(places))
 
 
@@ -78,11 +78,11 @@ def test_of_two_that_forked_none_contains_the_other(
 
 def test_a_line_remembers_the_last_64_terms() -> None:
     """What is older than the oldest term kept counts as not contained: kept aside, not lost."""
-    lines = lived([1] * 100)
-    last = lines[-1]
+    lineages = lived([1] * 100)
+    last = lineages[-1]
     assert len(last.ends) == ENDS_KEPT
-    assert contains(last, lines[-1 - ENDS_KEPT])
-    assert not contains(last, lines[-2 - ENDS_KEPT])
+    assert contains(last, lineages[-1 - ENDS_KEPT])
+    assert not contains(last, lineages[-2 - ENDS_KEPT])
 
 
 def test_a_tail_that_was_never_replicated_is_not_contained() -> None:
@@ -95,14 +95,14 @@ def test_a_tail_that_was_never_replicated_is_not_contained() -> None:
 
 def test_at_one_place_only_the_same_digest_is_the_same() -> None:
     """Two contents of one place are a conflict, and none is contained in the other."""
-    line = Lineage(v(7, 2, "aa"))
-    assert contains(line, Lineage(v(7, 2, "aa")))
-    assert not contains(line, Lineage(v(7, 2, "bb")))
-    assert conflicting(line.version, v(7, 2, "bb"))
-    assert not conflicting(line.version, v(7, 2, "aa"))
-    assert not conflicting(line.version, v(7, 3, "bb"))
-    assert not conflicting(None, line.version)
-    assert not conflicting(line.version, None)
+    lineage = Lineage(v(7, 2, "aa"))
+    assert contains(lineage, Lineage(v(7, 2, "aa")))
+    assert not contains(lineage, Lineage(v(7, 2, "bb")))
+    assert conflicting(lineage.version, v(7, 2, "bb"))
+    assert not conflicting(lineage.version, v(7, 2, "aa"))
+    assert not conflicting(lineage.version, v(7, 3, "bb"))
+    assert not conflicting(None, lineage.version)
+    assert not conflicting(lineage.version, None)
 
 
 def test_two_stores_in_one_term() -> None:
@@ -119,7 +119,7 @@ def test_a_store_that_goes_on_after_another() -> None:
     first = lived([0] * 3)
     last = lived([0] * 2, first[-1], store=2)[-1]
     assert last.version.place == (1, 5)
-    assert all(contains(last, line) for line in first)
+    assert all(contains(last, lineage) for lineage in first)
 
 
 def test_a_line_of_an_earlier_release() -> None:

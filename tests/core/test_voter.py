@@ -44,11 +44,11 @@ from tests.core.member import (
     hash_of,
     leader_of,
     of,
+    peer_state,
     proof_of,
     rules_of,
     say_alive,
     sent,
-    standing,
 )
 
 LEASE = Millis(3000)
@@ -108,11 +108,11 @@ def test_whom_others_hear_lead_is_not_who_asks_for_votes() -> None:
     voter.hear(A, hello("first"))
     voter.follow(A, 64)
     voter.hear(A, hello("second"))
-    heard = Report(standing(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
+    heard = Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
     for _ in range(4):
         voter.wait(1000)
         voter.hear(B, heard)
-        told = voter.hear(A, PreVote(voter.now, None, None, standing()))
+        told = voter.hear(A, PreVote(voter.now, None, None, peer_state()))
         assert [reply.refusal for reply in sent(told, PreVoteReply)] == [VoteDenial.LEADER_ALIVE]
         assert refusals(voter.hear(A, claim(A, 128))) == [VoteDenial.LEADER_ALIVE]
     voter.wait(3000)
@@ -134,7 +134,7 @@ def test_a_claim_of_an_old_term_is_refused() -> None:
     voter = Member(rules_of(C), found=Record(term=Term(640), vote=B, clean=True))
     told = voter.hear(A, claim(A, 64))
     assert refusals(told) == [VoteDenial.OLD_TERM]
-    assert sent(told, Refused)[0].standing.known_term == 640
+    assert sent(told, Refused)[0].peer_state.known_term == 640
 
 
 def test_withdraw_frees_the_voter() -> None:
@@ -153,9 +153,9 @@ def test_a_live_leader_is_protected(arbitration: Arbitration) -> None:
     """A voter that hears a leader refuses pre-votes and votes, and names it."""
     voter = Member(rules_of(C, arbitration))
     voter.hear(A, say_alive(A, 64))
-    question = PreVote(Millis(1), None, None, standing())
+    question = PreVote(Millis(1), None, None, peer_state())
     reply = sent(voter.hear(B, question), PreVoteReply)[0]
-    assert (reply.refusal, reply.standing.leader) == (VoteDenial.LEADER_ALIVE, A)
+    assert (reply.refusal, reply.peer_state.leader) == (VoteDenial.LEADER_ALIVE, A)
     assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.LEADER_ALIVE]
 
 
@@ -174,7 +174,7 @@ def test_a_leader_known_from_others_only_is_not_protected_against_the_proof_of_i
     """
     voter = Member(rules_of(C, Arbitration.NONE))
     voter.wait(1000)
-    voter.hear(B, Report(standing(term=Term(64), leader=A)))
+    voter.hear(B, Report(peer_state(term=Term(64), leader=A)))
     assert voter.state.leader == A
     for proof in (None, proof_of(A, 0), proof_of(B, 65)):
         assert refusals(voter.hear(B, claim(B, 65, proof=proof))) == [VoteDenial.LEADER_ALIVE]
@@ -203,9 +203,9 @@ def test_a_resignation_counts_from_the_leader_itself_or_with_the_secret() -> Non
 def test_a_mute_members_ack_does_not_count() -> None:
     """It may have voted for a later candidate that still counts on it; it is patient, no more."""
     voter = Member(rules_of(C), found=None)
-    voter.hear(B, Report(standing()))
+    voter.hear(B, Report(peer_state()))
     (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
-    assert answer.message.standing.leader is None  # type: ignore[union-attr]
+    assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     assert voter.state.leader == A
     voter.now = Millis(3030)
     assert of(voter.hear(A, say_alive(A, 64)), Persist)
@@ -215,7 +215,7 @@ def test_a_mute_member_grants_nothing() -> None:
     """Without a record it owes silence to somebody it has forgotten, for a lease."""
     voter = Member(rules_of(C), found=None)
     for peer in (A, B):
-        voter.hear(peer, Report(standing(never_saw_leader=False)))
+        voter.hear(peer, Report(peer_state(never_saw_leader=False)))
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
     voter.now = Millis(3030)
     assert sent(voter.hear(A, claim(A, 64)), Vote)
@@ -226,9 +226,9 @@ def test_a_forgetful_member_votes_after_it_has_learned_the_terms() -> None:
     voter = Member(rules_of(C), found=None, now=Millis(0))
     voter.now = LONGEST_SILENCE
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(never_saw_leader=False)))
+    voter.hear(A, Report(peer_state(never_saw_leader=False)))
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(never_saw_leader=True)))
+    voter.hear(A, Report(peer_state(never_saw_leader=True)))
     assert sent(voter.hear(A, claim(A, 64)), Vote)
 
 
@@ -237,9 +237,9 @@ def test_without_memory_silence_is_as_long_as_any_lease_may_be() -> None:
     they may count on a promise, the longest of these is enough.
     """
     voter = Member(rules_of(C), found=None)
-    voter.hear(A, Report(standing(longest_lease_ms=Millis(9000), never_saw_leader=False)))
+    voter.hear(A, Report(peer_state(longest_lease_ms=Millis(9000), never_saw_leader=False)))
     assert voter.state.embargo_until == LONGEST_SILENCE
-    voter.hear(B, Report(standing(longest_lease_ms=Millis(5000), never_saw_leader=False)))
+    voter.hear(B, Report(peer_state(longest_lease_ms=Millis(5000), never_saw_leader=False)))
     assert voter.state.embargo_until == 9090
     remembers = Member(rules_of(C))
     assert remembers.state.embargo_until < 0
@@ -285,7 +285,7 @@ def test_an_alive_that_a_later_claim_has_overtaken_lowers_no_promise() -> None:
     voter.follow(A, 64)
     voter.hear(A, claim(A, 128))
     (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
-    assert answer.message.standing.leader is None
+    assert answer.message.peer_state.leader is None
     assert voter.state.promise
     assert voter.state.promise.term == 128
 
@@ -293,8 +293,8 @@ def test_an_alive_that_a_later_claim_has_overtaken_lowers_no_promise() -> None:
 def test_a_peer_with_a_longer_lease_speaks_less_often_and_is_reached() -> None:
     """While a change of the lease is rolled out nobody seems to come and go."""
     member = Member(rules_of(C))
-    member.hear(A, Report(standing(longest_lease_ms=Millis(20_000))))
-    member.hear(B, Report(standing(longest_lease_ms=Millis(1000))))
+    member.hear(A, Report(peer_state(longest_lease_ms=Millis(20_000))))
+    member.hear(B, Report(peer_state(longest_lease_ms=Millis(1000))))
     assert reached(member.rules, member.state, Millis(2999)) == (A, B)
     assert reached(member.rules, member.state, Millis(19_999)) == (A,)
 
@@ -304,7 +304,7 @@ def test_a_forgetful_member_in_mode_none_learns_from_those_it_reaches() -> None:
     voter = Member(rules_of(C, Arbitration.NONE), found=None)
     voter.now = Millis(4000)
     assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
-    voter.hear(A, Report(standing(never_saw_leader=False)))
+    voter.hear(A, Report(peer_state(never_saw_leader=False)))
     assert sent(voter.hear(A, claim(A, 64)), Vote)
 
 
@@ -385,7 +385,7 @@ def test_nothing_is_granted_beside_an_own_dying_tree() -> None:
     member = Member(rules_of(A))
     member.wait(LISTEN)
     member.feed(Persisted(member.state.record.serial))
-    member.hear(B, PreVoteReply(member.now, None, standing()))
+    member.hear(B, PreVoteReply(member.now, None, peer_state()))
     member.feed(Persisted(member.state.record.serial))
     assert member.state.candidacy is not None
     since = member.state.candidacy.since
@@ -414,10 +414,10 @@ def test_a_higher_unled_term_strands_nobody() -> None:
     voter.hear(B, claim(B, 65))
     voter.feed(Persisted(voter.state.record.serial))
     (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
-    assert answer.message.standing.leader is None  # type: ignore[union-attr]
+    assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     voter.hear(B, Withdraw(Term(65)))
     (persist,) = of(voter.hear(A, say_alive(A, 64)), Persist)
-    assert persist.then[0].message.standing.leader == A  # type: ignore[union-attr]
+    assert persist.then[0].message.peer_state.leader == A  # type: ignore[union-attr]
 
 
 def test_no_ack_before_the_promise_is_durable() -> None:
@@ -426,7 +426,7 @@ def test_no_ack_before_the_promise_is_durable() -> None:
     (persist,) = of(voter.hear(A, say_alive(A, 64, 1)), Persist)
     assert len(persist.then) == 1
     (answer,) = of(voter.hear(A, say_alive(A, 64, 2)), Send)
-    assert answer.message.standing.leader is None  # type: ignore[union-attr]
+    assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     voter.feed(Persisted(persist.record.serial))
     assert of(voter.hear(A, say_alive(A, 64, 3)), Send)
 
@@ -468,10 +468,10 @@ def test_a_long_lease_is_forgotten_once_its_silence_is_over() -> None:
 def test_goodbye_and_leader_are_heard() -> None:
     """A member that said goodbye is not reached any more; a leader's hash is remembered."""
     voter = Member(rules_of(C))
-    voter.hear(A, Report(standing()))
+    voter.hear(A, Report(peer_state()))
     voter.hear(A, Goodbye("clean stop"))
     assert voter.state.peer(A).gone
-    voter.hear(A, Report(standing()))
+    voter.hear(A, Report(peer_state()))
     assert not voter.state.peer(A).gone
     voter.hear(B, Leader(Term(65), LEASE, hash_of(SECRETS[B])))
     assert voter.state.known[-1].leadership.leader == B
@@ -485,7 +485,7 @@ def test_a_forgetful_member_that_restarts_is_still_forgetful(clean: bool) -> Non
         rules_of(C), found=replace(persist.record, clean=clean, embargo_until=Millis(900))
     )
     for peer in (A, B):
-        again.hear(peer, Report(standing(never_saw_leader=False)))
+        again.hear(peer, Report(peer_state(never_saw_leader=False)))
     again.now = Millis(899)
     assert refusals(again.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
     assert again.state.embargo_until == (900 if clean else 3030)
@@ -514,7 +514,7 @@ def test_no_term_below_one_that_was_led() -> None:
     voter.hear(A, say_alive(A, 128))
     told = voter.hear(B, claim(B, 65, proof=proof_of(A, 128)))
     assert refusals(told) == [VoteDenial.OLD_TERM]
-    assert sent(told, Refused)[0].standing.known_term == 128
+    assert sent(told, Refused)[0].peer_state.known_term == 128
 
 
 def test_a_withdrawal_of_the_leader_that_is_followed_changes_no_patience() -> None:
@@ -530,7 +530,7 @@ def test_mode_none_a_voter_follows_nobody_beside_its_candidate() -> None:
     voter = Member(rules_of(C, Arbitration.NONE))
     voter.hear(A, claim(A, 64))
     (answer,) = of(voter.hear(B, say_alive(B, 65)), Send)
-    assert answer.message.standing.leader is None  # type: ignore[union-attr]
+    assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
 
 
 def test_a_slow_disk_answers_the_repeated_claim() -> None:
@@ -553,7 +553,7 @@ def test_a_leader_that_asks_for_votes_leads_no_more() -> None:
     """Nobody protects it against others any longer than the promise lasts."""
     voter = Member(rules_of(B))
     voter.hear(A, say_alive(A, 64))
-    voter.hear(A, PreVote(Millis(1), None, None, standing()))
+    voter.hear(A, PreVote(Millis(1), None, None, peer_state()))
     assert voter.state.leader is None
     assert refusals(voter.hear(C, claim(C, 66))) == [VoteDenial.PROMISED]
 
@@ -564,7 +564,7 @@ def test_a_standby_that_restarts_acks_the_leader_its_record_names() -> None:
     voter = Member(rules_of(C), found=found)
     voter.feed(PersistFailed(1, "No space left on device"))
     (ack,) = of(voter.hear(A, say_alive(A, 64)), Send)
-    assert ack.message.standing.leader == A  # type: ignore[union-attr]
+    assert ack.message.peer_state.leader == A  # type: ignore[union-attr]
 
 
 def test_mode_none_nobody_stands_before_it_has_heard_the_others() -> None:
@@ -575,7 +575,7 @@ def test_mode_none_nobody_stands_before_it_has_heard_the_others() -> None:
     assert voter.role() is Role.PASSIVE
     assert B in obstacle(voter.rules, voter.state, voter.now)
     for peer in (A, B):
-        voter.hear(peer, Report(standing(fit=False)))
+        voter.hear(peer, Report(peer_state(fit=False)))
     voter.wait(600)
     assert voter.role() is Role.ELECTION
 
@@ -607,4 +607,4 @@ def test_mode_none_a_term_that_is_over_is_followed_again_with_another_secret() -
     voter.feed(DeathNotice(proof_of(A, 64)))
     assert not sent(voter.hear(A, say_alive(A, 64)), AliveAck)
     again = replace(say_alive(A, 64), secret_hash=hash_of("another"))
-    assert sent(voter.hear(A, again), AliveAck)[-1].standing.leader == A
+    assert sent(voter.hear(A, again), AliveAck)[-1].peer_state.leader == A

@@ -45,11 +45,11 @@ from tests.replication.machines import Member
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 VERSION = Version(Term(64), 7, "ab" * 32)
-LINE = Lineage(VERSION, (TermEnd(Term(1), 3, 9), TermEnd(Term(2), 5, 8)), 7)
+LINEAGE = Lineage(VERSION, (TermEnd(Term(1), 3, 9), TermEnd(Term(2), 5, 8)), 7)
 SECRET = "5e" * 32
 
 
-def standing() -> say.PeerState:
+def peer_state() -> say.PeerState:
     return say.PeerState(
         role=Role.LEADER,
         term=Term(64),
@@ -76,15 +76,15 @@ def election() -> dict[str, str]:
     proof, now, lease = say.DeathProof(Term(64), A, SECRET), Millis(123_456), Millis(3000)
     said = [
         say.Hello(IDENTITY, "0.1.0", "0123456789abcdef", Role.PASSIVE),
-        say.Report(standing()),
-        say.Alive(Term(64), now, lease, SECRET, standing()),
-        say.AliveAck(Term(64), now, lease, standing()),
+        say.Report(peer_state()),
+        say.Alive(Term(64), now, lease, SECRET, peer_state()),
+        say.AliveAck(Term(64), now, lease, peer_state()),
         say.Leader(Term(64), lease, SECRET),
-        say.PreVote(now, Leadership(Term(64), A), proof, standing()),
-        say.PreVoteReply(now, VoteDenial.LEADER_ALIVE, standing()),
+        say.PreVote(now, Leadership(Term(64), A), proof, peer_state()),
+        say.PreVoteReply(now, VoteDenial.LEADER_ALIVE, peer_state()),
         say.VoteRequest(Term(65), now, lease, SECRET, proof),
-        say.Vote(Term(65), now, standing().replica),
-        say.Refused(Term(65), VoteDenial.PROMISED, standing()),
+        say.Vote(Term(65), now, peer_state().replica),
+        say.Refused(Term(65), VoteDenial.PROMISED, peer_state()),
         say.Withdraw(Term(65)),
         say.Resign(proof, B, "clean stop", True),
         say.AskHandover(Term(64), "it is the primary"),
@@ -117,7 +117,7 @@ def replication() -> dict[str, str]:
     stream = transcript((greetings[0], greetings[1]))
     advert = wire.put_advert(
         Advert(
-            line=LINE,
+            lineage=LINEAGE,
             known=VERSION,
             leads=Term(64),
             sure=True,
@@ -145,7 +145,7 @@ def replication() -> dict[str, str]:
         blocks=b"\xab" * 32,
     )
     changes = pb.ChangesPart(
-        line=wire.put_line(LINE), mac=key.of_line(LINE), entries=[entry], last=True
+        line=wire.put_lineage(LINEAGE), mac=key.of_lineage(LINEAGE), entries=[entry], last=True
     )
     asked = put_version(VERSION)
     said = {
@@ -182,7 +182,7 @@ def catalog(into: Path, scratch: Path) -> None:
         member.queue.write_text("".join(f"job {number}\n" for number in range(1, lines + 1)))
         (member.spool / "deep/file").write_text(f"version {lines}\n")
         gap = BreakCause.EDITED if lines == 2 else None
-        assert member.store.snapshot(member.line_of(1), gap=gap) is not None
+        assert member.store.snapshot(member.lineage_of(1), gap=gap) is not None
     member.store.persist(Provenance(Term(1), Phase.EDITED, BreakCause.EDITED))
     member.store.close()
     for name in ("provenance.json", "aside/1.1/why.json"):

@@ -17,7 +17,7 @@ from hadelect.runtime.admin import proofs, unfinished_restore
 from hadelect.runtime.net import wire
 from hadelect.runtime.service import ledger
 from hadelect.runtime.telemetry import history
-from hadelect.setup import parcel
+from hadelect.setup import carried_file
 from hadelect.supervisor import death_notice, previous_run, state_lock
 
 HERE = Path(__file__).parent
@@ -41,7 +41,7 @@ FORMATS = [
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
     ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),
     ("`drill.json`", proofs.FORMAT, "drill.json"),
-    ("`/etc/hadelect/carry/*.json`", parcel.FORMAT, "carry"),
+    ("`/etc/hadelect/carry/*.json`", carried_file.FORMAT, "carry"),
     ("`flight/`", record.FORMAT, "flight"),
     ("election", wire.PROTOCOL, "election-stream"),
     ("datagrams", death_notice.VERSION, "datagram"),

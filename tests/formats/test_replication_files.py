@@ -60,17 +60,17 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
     try:
         assert str(store.held and store.held.version) == "1.3"
         assert not store.look().dirty
-        assert [str(one.line.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
+        assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
         (aside,) = store.saved_copies()
         assert aside.because == "another member wrote without knowing of this one"
         assert aside.concern is Concern.KEPT  # An upgrade alarms nobody.
-        assert store.source_named("1.3") == store.versions()[0].line.version
+        assert store.source_named("1.3") == store.versions()[0].lineage.version
         assert store.source_named(str(aside.path)) == "1.3"
         assert (aside.path / "0.job_queue").read_text() == "job 1\njob 2\njob 3\n"
-        store.restore(store.versions()[-1].line.version, member.line_of(Term(2)))
+        store.restore(store.versions()[-1].lineage.version, member.lineage_of(Term(2)))
         assert member.queue.read_text() == "job 1\n"
         assert (member.spool / "deep/file").read_text() == "version 1\n"
-        store.restore("1.3", member.line_of(Term(2)))
+        store.restore("1.3", member.lineage_of(Term(2)))
         assert member.queue.read_text() == "job 1\njob 2\njob 3\n"
     finally:
         store.close()
@@ -225,16 +225,16 @@ def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
     member = Member(unpack("catalog-3-break.tar.gz", tmp_path))
     with closing(member.store) as store:
         edited = Break(Term(1), 2, BreakCause.EDITED)
-        assert [one.line.last_break for one in store.versions()] == [edited, edited, None]
+        assert [one.lineage.last_break for one in store.versions()] == [edited, edited, None]
         assert not store.look().dirty
-        store.restore("1.1", member.line_of(2))
+        store.restore("1.1", member.lineage_of(2))
         assert member.queue.read_text() == "job 1\n"
 
 
 def test_a_sample_of_a_catalog_with_the_id_of_its_state_opens_whole(tmp_path: Path) -> None:
     member = Member(unpack("catalog-3-origin.tar.gz", tmp_path))
     with closing(member.store) as store:
-        origins = [one.line.origin for one in store.versions()]
+        origins = [one.lineage.origin for one in store.versions()]
         assert origins == [Origin("0123456789abcdef", Term(1)), None]
         assert not store.look().dirty
 
@@ -255,7 +255,7 @@ def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> N
     with closing(member.store) as store:
         member.queue.write_text("job 1\n")
         member.snap()
-        store.adopt(member.line_of(1))
+        store.adopt(member.lineage_of(1))
     paths = old, member.path / "replication/catalog.sqlite", member.queue, member.spool
     done = subprocess.run(
         [sys.executable, "-P", "-c", OPEN_CATALOG, *paths],

@@ -9,8 +9,8 @@ import pytest
 from hadelect.runtime import activation
 from hadelect.runtime.activation import Activation, Stage
 from hadelect.runtime.admin.proofs import Proofs
+from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity
-from hadelect.setup.parcel import Parcel, Purpose, read_parcel
 
 HERE = Path(__file__).parent
 
@@ -57,17 +57,17 @@ def test_a_file_to_carry(tmp_path: Path, sample: str, name: str) -> None:
     body = json.loads((HERE / sample).read_text())
     body |= {name: getattr(identity, name).decode() for name in ("cert", "key", "ca")}
     (tmp_path / "cm2.json").write_text(json.dumps(body))
-    parcel = read_parcel(tmp_path / "cm2.json")
-    assert (parcel.host, parcel.purpose, parcel.identity) == ("cm2", Purpose.FOUNDER, identity)
-    assert parcel.pool_name == name
+    carried = read_carried_file(tmp_path / "cm2.json")
+    assert (carried.host, carried.purpose, carried.identity) == ("cm2", Purpose.FOUNDER, identity)
+    assert carried.pool_name == name
     if not name:
-        assert json.loads(parcel.packed_for_old_release()).items() >= body.items()
+        assert json.loads(carried.packed_for_old_release()).items() >= body.items()
 
 
 def test_a_file_to_carry_in_short_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     """The sample has words in place of a key and certificates."""
     monkeypatch.setattr(Identity, "is_whole_for", lambda *_: True)
     conf, identity = "HAD_LIST = cm1:51451, cm2:51451\n", Identity(b"cert", b"key", b"ca")
-    parcel = Parcel("cm2", Purpose.FOUNDER, conf, identity, "schedd")
-    assert read_parcel(HERE / "carry-3.json") == parcel
-    assert parcel.packed() == (HERE / "carry-3.json").read_bytes()
+    carried = CarriedFile("cm2", Purpose.FOUNDER, conf, identity, "schedd")
+    assert read_carried_file(HERE / "carry-3.json") == carried
+    assert carried.packed() == (HERE / "carry-3.json").read_bytes()

@@ -106,7 +106,7 @@ def test_a_sample_of_a_replication_stream_is_accepted() -> None:
     asked = replication_pb2.ChangesRequest.FromString(said["ChangesRequest"])
     assert ours(0).answerable(asked.asker) == B
     part = replication_pb2.ChangesPart.FromString(said["ChangesPart"])
-    assert compare_digest(part.mac, KEY.of_line(wire.take_line(part.line)))
+    assert compare_digest(part.mac, KEY.of_lineage(wire.take_lineage(part.lineage)))
 
 
 # --- and back ------------------------------------------------------------------------------------
@@ -127,10 +127,10 @@ def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
     """An advert and a line with what was added since the samples."""
     word = replication_pb2.Word.FromString(said["advert of the dialler"])
     advert = wire.take_advert(word.said)
-    assert advert.line is not None
-    line = as_break(advert.line, BreakCause.VANISHED)
-    word.said = wire.put_advert(replace(advert, line=line, clean=True))
-    part = replication_pb2.ChangesPart(line=wire.put_line(line), mac=KEY.of_line(line))
+    assert advert.lineage is not None
+    lineage = as_break(advert.lineage, BreakCause.VANISHED)
+    word.said = wire.put_advert(replace(advert, lineage=lineage, clean=True))
+    part = replication_pb2.ChangesPart(line=wire.put_lineage(lineage), mac=KEY.of_lineage(lineage))
     assert part.mac == replication_pb2.ChangesPart.FromString(said["ChangesPart"]).mac
     return {
         "advert with a break": word.SerializeToString().hex(),

@@ -251,8 +251,8 @@ AUTHORITY = (
     Mutant(
         "an ack of one who follows another counts",
         "core/election/leader.py",
-        "    if standing.leader != rules.me:\n",
-        "    if standing.leader is rules:\n",
+        "    if peer_state.leader != rules.me:\n",
+        "    if peer_state.leader is rules:\n",
         "it has promised its silence to the other",
         test("core/test_leader.py::test_an_ack_that_follows_another_does_not_count"),
     ),
@@ -551,7 +551,7 @@ ENDINGS = (
     Mutant(
         "terms of others are believed",
         "core/member.py",
-        "            return term > 0 and term % TERM_STRIDE == rules.seat(sender)\n",
+        "            return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)\n",
         "            return term > 0\n",
         "two leaderships of one name: a proof for one voids the promise to the other",
         test("core/test_voter.py::test_a_term_of_somebody_else_is_nonsense"),
@@ -586,8 +586,8 @@ ENDINGS = (
     Mutant(
         "who lost its memory learns from nonsense",
         "core/queries.py",
-        " if p.standing and credible(state, p.standing.known_term)]\n",
-        " if p.standing]\n",
+        " if p.peer_state and credible(state, p.peer_state.known_term)]\n",
+        " if p.peer_state]\n",
         "it takes a term that it has led before, as the true number was not believed",
         test("core/test_terms.py::test_who_lost_its_record_learns_nothing_from_nonsense"),
     ),
@@ -618,7 +618,7 @@ ENDINGS = (
     Mutant(
         "a restart overtakes HAD_POST_STOP",
         "core/scheduler/lifecycle.py",
-        "None if actions.is_pending(state, CommandKind.POST_STOP) else state.restart_at\n",
+        "None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at\n",
         "state.restart_at\n",
         "the hook takes down what the running controllee needs",
         test("core/test_commands.py::test_a_restart_waits_for_post_stop"),
@@ -885,7 +885,7 @@ MISTAKES = (
     Mutant(
         "a mode is confirmed by a member that may go back",
         "core/queries.py",
-        " and not standing.other_mode",
+        " and not peer_state.other_mode",
         "",
         "it goes back to the old mode, which its disk still allows",
         test("core/test_mode.py::test_all_must_confirm"),
@@ -893,7 +893,7 @@ MISTAKES = (
     Mutant(
         "a member forgets which lock is the pool's",
         "core/election/lock.py",
-        "            yield from self._ask(Remember(message.standing.lock))\n",
+        "            yield from self._ask(Remember(message.peer_state.lock))\n",
         "",
         "it leads on a lock of its own after a reboot",
         story("operator02_a_lock_of_its_own"),
@@ -949,7 +949,7 @@ MISTAKES = (
     Mutant(
         "a disable without a leader begins beside a scheduler",
         "core/membership/hold.py",
-        "    return standing.controllee.state is ControlleeState.STOPPED\n",
+        "    return peer_state.controllee.state is ControlleeState.STOPPED\n",
         "    return True\n",
         "the last leader's scheduler cannot be killed",
         test("core/test_hold_in_trouble.py"),

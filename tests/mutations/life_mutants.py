@@ -49,8 +49,8 @@ HOOKS = (
     Mutant(
         "HAD_PRE_STOP is skipped",
         "core/scheduler/actions.py",
-        "    if runs and CommandKind.PRE_STOP in rules.errands:\n",
-        "    if not runs and CommandKind.PRE_STOP in rules.errands:\n",
+        "    if runs and ActionKind.PRE_STOP in rules.actions:\n",
+        "    if not runs and ActionKind.PRE_STOP in rules.actions:\n",
         "what it was to save before the stop is lost",
         story("story_hooks"),
     ),
@@ -127,8 +127,8 @@ RELOADS = (
     Mutant(
         "a restart waits for no HAD_PRE_STOP",
         "core/scheduler/lifecycle.py",
-        "    if CommandKind.PRE_STOP in rules.errands:\n",
-        "    if CommandKind.PRE_STOP not in rules.errands:\n",
+        "    if ActionKind.PRE_STOP in rules.actions:\n",
+        "    if ActionKind.PRE_STOP not in rules.actions:\n",
         "what it was to save before the stop is lost",
         story("story_restart"),
     ),
@@ -218,8 +218,8 @@ MISFITS = (
     Mutant(
         "one voter's word ends the silence of who lost its disk",
         "core/election/lease.py",
-        " and None not in standings:\n",
-        " and any(standings):\n",
+        " and None not in peer_states:\n",
+        " and any(peer_states):\n",
         "the one that is missing may be the leader with the longest lease",
         story("lost_disk_file_with_defaults"),
     ),
@@ -260,7 +260,7 @@ MISFITS = (
     Mutant(
         "a successor may hear nobody",
         "core/queries.py",
-        "    return rules.has_majority((name, *standing.hears))\n",
+        "    return rules.has_majority((name, *peer_state.hears))\n",
         "    return True\n",
         "a primary that cannot win takes the controllee away again and again",
         story("story_a_primary_that_cannot_win"),

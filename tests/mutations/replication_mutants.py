@@ -18,7 +18,7 @@ REPLICATION = (
     Mutant(
         "a mark counts before it is on the voter's disk",
         "core/scheduler/marks.py",
-        " and standing.mark_is_stored",
+        " and peer_state.mark_is_stored",
         "",
         "a power cut of that voter makes the pool forget a start",
         test(
@@ -28,7 +28,7 @@ REPLICATION = (
     Mutant(
         "marks are trusted beside a voter that stores none",
         "core/scheduler/marks.py",
-        "peer.standing is None or peer.standing.mark is not None",
+        "peer.peer_state is None or peer.peer_state.mark is not None",
         "True",
         "a start of a mixed pool is taken for an election without a start",
         test(
@@ -86,8 +86,8 @@ REPLICATION = (
     Mutant(
         "a line that lost is not saved",
         "core/replication/saving.py",
-        "    if contains(line, held) or (is_adopted",
-        "    if line or (is_adopted",
+        "    if contains(lineage, held) or (\n",
+        "    if lineage or (\n",
         "what one side of a split brain wrote is nowhere any more",
         test(
             "core/replication/test_saving.py::test_the_last_seconds_before_a_failover_alarm_nobody"
@@ -111,7 +111,7 @@ REPLICATION = (
     ),
     Mutant(
         "whoever holds something is good enough",
-        "core/replication/lines.py",
+        "core/replication/lineages.py",
         "        if newer(theirs.version, mine) or mends:\n",
         "        if mine is None:\n",
         "copies never follow their leader",
@@ -119,7 +119,7 @@ REPLICATION = (
     ),
     Mutant(
         "only a leader has something to give",
-        "core/replication/lines.py",
+        "core/replication/lineages.py",
         "        if peer.up and peer.advert and state.now",
         "        if peer.up and peer.advert and peer.advert.leads and state.now",
         "a winner starts on its old copy beside a member that has the newest",
@@ -191,8 +191,8 @@ REPLICATION = (
     ),
     Mutant(
         "what is not whole here is not asked for",
-        "core/replication/lines.py",
-        "        mends = state.torn and holder is None and theirs == line\n",
+        "core/replication/lineages.py",
+        "        mends = state.torn and holder is None and theirs == lineage\n",
         "        mends = False\n",
         "a copy that was written to is never the leader's again",
         test(
@@ -202,8 +202,8 @@ REPLICATION = (
     Mutant(
         "a place is given twice",
         "core/replication/versions.py",
-        "line.version.sequence + 1 if",
-        "line.version.sequence if",
+        "lineage.version.sequence + 1 if",
+        "lineage.version.sequence if",
         "two contents have one name: who has the older one believes that it has the newer",
         test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
@@ -495,7 +495,7 @@ REPLICATION = (
     Mutant(
         "a long fork is a leftover",
         "core/replication/saving.py",
-        "concern, lag.parted_ms(rules, state, line))\n\n\ndef is_adopted_since",
+        "concern, lag.parted_ms(rules, state, lineage))\n\n\ndef is_adopted_since",
         "concern)\n\n\ndef is_adopted_since",
         "hours of writes are saved without an alarm, and soon deleted",
         test("core/replication/test_saving.py::test_writes_of_long_after_the_last_copy_alarm"),
@@ -503,8 +503,8 @@ REPLICATION = (
     Mutant(
         "an adoption excuses whatever it replaces",
         "core/replication/saving.py",
-        " and not missed_term(line, held))",
-        ")",
+        " and not missed_term(lineage, held)\n",
+        "\n",
         "a whole later leadership is replaced without an alarm",
         test(
             "core/replication/test_saving.py"
@@ -613,7 +613,7 @@ REPLICATION = (
     Mutant(
         "the comparison runs in the background whatever the role",
         "core/replication/work.py",
-        "return state.role is Role.STANDBY and is_copy and not live.dirty",
+        "return state.activity is Activity.STANDBY and is_copy and not live.dirty",
         "return True",
         "nobody judges an administrator's unnoticed changes in a pause",
         test(

@@ -42,9 +42,9 @@ class Member:
         return Watched([self.queue, self.spool], self.store.watches, may_run)
 
     def snap(self) -> Lineage | None:
-        return self.store.snapshot(self.line_of(1))
+        return self.store.snapshot(self.lineage_of(1))
 
-    def line_of(self, term: int) -> Callable[[str], Lineage]:
+    def lineage_of(self, term: int) -> Callable[[str], Lineage]:
         return lambda digest: continued(self.store.held, Term(term), digest, self.store.number)
 
 
@@ -74,19 +74,19 @@ def same(one: Member, other: Member) -> bool:
     return tree(one.queue) == tree(other.queue) and tree(one.spool) == tree(other.spool)
 
 
-def send(source: Member, target: Member, line: Lineage | None = None) -> int:
+def send(source: Member, target: Member, lineage: Lineage | None = None) -> int:
     """Transfer a version as the daemons do; return the bytes sent."""
-    line = line or source.store.held
-    assert line is not None
+    lineage = lineage or source.store.held
+    assert lineage is not None
     base = target.store.held.version if target.store.held else None
     if base is not None and source.store.read_only.knows(base) is None:
         base = None
-    incoming = target.store.receive(line, base)
-    for change in source.store.read_only.changes(line.version, base):
+    incoming = target.store.receive(lineage, base)
+    for change in source.store.read_only.changes(lineage.version, base):
         incoming.entry(change)
     sent = 0
     refs = list(incoming.missing())
-    for ref, data in zip(refs, source.store.read_only.read(line.version, refs), strict=True):
+    for ref, data in zip(refs, source.store.read_only.read(lineage.version, refs), strict=True):
         incoming.block(ref, data)
         sent += len(data)
     incoming.complete()

@@ -53,13 +53,13 @@ def step(rules: ReplicationRules, state: State, event: ev.Event, now: Millis) ->
             said = announced(rules, state)
         case ev.PeerDown():
             state = replace(state, no_stream=event.because)
-        case ev.Heard() if event.advert.line is not None:
+        case ev.Heard() if event.advert.lineage is not None:
             kept = [one for one in state.offered if one[0] != event.sender]
-            state = replace(state, offered=(*kept, (event.sender, event.advert.line)))
+            state = replace(state, offered=(*kept, (event.sender, event.advert.lineage)))
         case ev.Changed(settled=True):
             state = replace(state, due=True)
         case ev.Snapped():
-            state = replace(state, working=False, held=event.line or state.held)
+            state = replace(state, working=False, held=event.lineage or state.held)
             said = (*announced(rules, state), reported(state))
         case ev.Fetched():
             assert state.fetching is not None
@@ -73,7 +73,7 @@ def step(rules: ReplicationRules, state: State, event: ev.Event, now: Millis) ->
             bad = (*state.bad, state.fetching[0]) if state.fetching else state.bad
             state = replace(state, working=False, failures=failed, bad=bad)
         case ev.Flush():
-            said = (do.ErrandDone(event.id, ok=True),)
+            said = (do.ActionDone(event.id, ok=True),)
         case ev.AskRestore() | ev.Accept():
             said = (do.Answer(event.id, ok=False, text="not by this policy"),)
         case _:
@@ -92,7 +92,7 @@ def of_setup(state: State, event: ev.Event) -> State:
 
 
 def announced(rules: ReplicationRules, state: State) -> tuple[do.Effect, ...]:
-    advert = Advert(line=state.held, leads=state.leads)
+    advert = Advert(lineage=state.held, leads=state.leads)
     return tuple(do.Announce(name, advert) for name in rules.peers)
 
 
@@ -112,11 +112,11 @@ def work(rules: ReplicationRules, state: State) -> Decision:
         return Decision(
             state, (do.Snapshot(number, state.held, state.leads, full=state.held is None),)
         )
-    for name, line in state.offered:
+    for name, lineage in state.offered:
         held = state.held.version if state.held else None
-        if newer(line.version, held) and name not in state.bad:
-            state = replace(state, working=True, serial=number, fetching=(name, line))
-            return Decision(state, (do.Fetch(number, name, line),))
+        if newer(lineage.version, held) and name not in state.bad:
+            state = replace(state, working=True, serial=number, fetching=(name, lineage))
+            return Decision(state, (do.Fetch(number, name, lineage),))
     return Decision(state)
 
 

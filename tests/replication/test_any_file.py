@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.files import disk, file_tree
-from hadelect.replication.files.catalog import Draft
+from hadelect.replication.files.catalog import PendingVersion
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -57,7 +57,7 @@ def remove(path: Path) -> None:
 
 
 def copy(leader: Member, standby: Member, term: int = 1) -> None:
-    leader.store.snapshot(leader.line_of(term))
+    leader.store.snapshot(leader.lineage_of(term))
     if leader.store.held != standby.store.held:
         replicate(leader, standby)
     while standby.store.catch_up():
@@ -91,7 +91,7 @@ def test_a_time_beyond_64_bits_becomes_the_nearest(pair: Pair, years: int, copie
         pytest.skip("this file system cannot store the time")
     copy(leader, standby)
     assert standby.queue.stat().st_mtime_ns == copied
-    assert leader.store.snapshot(leader.line_of(1), exact=True) is None
+    assert leader.store.snapshot(leader.lineage_of(1), exact=True) is None
     assert not standby.store.look(exact=True).dirty
 
 
@@ -163,11 +163,11 @@ def test_a_catalog_with_entries_in_no_directory_heals(pair: Pair) -> None:
     copy(leader, standby)
     catalog = leader.store._parts.catalog
     with catalog.transaction():
-        draft = Draft(catalog)
+        draft = PendingVersion(catalog)
         for path in (b"file/a", b"file/a/b", b"gone/c"):
             orphan = EntryChange(1, path, Kind.DIRECTORY, 0o755)
             draft.put(orphan, header_hash(orphan).digest(), 0, None)
-        draft.set_line(leader.line_of(1)(draft.digest()))
+        draft.set_lineage(leader.lineage_of(1)(draft.digest()))
         catalog.finish(draft.number, (0, 1))
     leader.reopen()
     with pytest.raises(Refused, match="is not in a directory"):
@@ -300,15 +300,15 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
         leader.snap()
         with without_privileges():
             incoming = standby.store.receive(leader.store.held, None)
-            for change in leader.store.read_only.changes(incoming.line.version, None):
+            for change in leader.store.read_only.changes(incoming.lineage.version, None):
                 incoming.entry(change)
             refs = list(incoming.missing())
-        blocks = list(leader.store.read_only.read(incoming.line.version, refs))
+        blocks = list(leader.store.read_only.read(incoming.lineage.version, refs))
         with without_privileges():
             for ref, data in zip(refs, blocks, strict=True):
                 incoming.block(ref, data)
             incoming.complete()
-            standby.store.install(incoming.line)
+            standby.store.install(incoming.lineage)
             while standby.store.catch_up():
                 pass
             assert not standby.store.look().dirty

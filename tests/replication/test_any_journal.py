@@ -50,7 +50,7 @@ class Journals(RuleBasedStateMachine):
     def begin(self, few: int, rest: int) -> None:
         watches.FEW = few
         self.writer.append(8 * BLOCK + rest)
-        self.leader.store.snapshot(self.leader.line_of(1), exact=True)
+        self.leader.store.snapshot(self.leader.lineage_of(1), exact=True)
         self.copy()
 
     def teardown(self) -> None:
@@ -124,7 +124,7 @@ class Journals(RuleBasedStateMachine):
 
     @rule()
     def copy(self) -> None:
-        self.leader.store.snapshot(self.leader.line_of(self.term))
+        self.leader.store.snapshot(self.leader.lineage_of(self.term))
         self.deliver()
 
     def deliver(self) -> None:
@@ -143,7 +143,7 @@ class Journals(RuleBasedStateMachine):
         """Before this step of the work."""
         self.writer.append()
         if not on_leader:
-            self.leader.store.snapshot(self.leader.line_of(self.term))
+            self.leader.store.snapshot(self.leader.lineage_of(self.term))
         left = iter(range(step, -1, -1))
 
         def fail(_: str) -> None:
@@ -153,7 +153,7 @@ class Journals(RuleBasedStateMachine):
         with pytest.MonkeyPatch.context() as patch, contextlib.suppress(StoreError, OSError):
             patch.setattr(disk, "before", fail)
             if on_leader:
-                self.leader.store.snapshot(self.leader.line_of(self.term))
+                self.leader.store.snapshot(self.leader.lineage_of(self.term))
             else:
                 replicate(self.leader, self.standby)
         self.standby.store.look()  # It ends an interrupted switch.
@@ -187,12 +187,12 @@ class Journals(RuleBasedStateMachine):
         if compares_early:
             self.leader.store.compare_early()
             self.then(copies=True)
-        self.leader.store.last_snapshot(self.leader.line_of(self.term))
+        self.leader.store.last_snapshot(self.leader.lineage_of(self.term))
         self.hidden = set()
         self.deliver()
         self.writer.close()
         self.leader, self.standby, self.term = self.standby, self.leader, self.term + 1
-        self.leader.store.mark(self.leader.line_of(self.term))
+        self.leader.store.mark(self.leader.lineage_of(self.term))
         self.writer = Writer(self.leader.spool / NAME, self.writer.dice.getrandbits(32))
 
 

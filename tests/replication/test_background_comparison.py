@@ -36,14 +36,14 @@ def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
     leader, standby = (Member(place / name, journals=(NAME,)) for name in ("leader", "standby"))
     fill(leader)
     for _ in range(3):
-        line(leader, standby)
+        lineage(leader, standby)
     monkeypatch.setattr(inotify, "events", lambda _: ())
     yield leader, standby
     leader.store.close()
     standby.store.close()
 
 
-def line(leader: Member, standby: Member) -> None:
+def lineage(leader: Member, standby: Member) -> None:
     with (leader.spool / NAME).open("ab") as journal:
         journal.write(b"a line\n")
     leader.store.watches.unseen.add([(1, NAME.encode())])
@@ -72,7 +72,7 @@ def test_nothing_is_reported_while_versions_are_installed(pair: Pair) -> None:
         member.store.begin_comparison(is_written=member is leader)
         while not (piece := member.store.continue_comparison(0)).is_done:
             assert not piece.has_found
-            line(leader, standby)
+            lineage(leader, standby)
         assert not member.store.rotten()
 
 
@@ -99,7 +99,7 @@ def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None
     leader, standby = pair
     CHANGES[change](shadow_of(standby))
     assert not compare(standby, is_written=False)
-    line(leader, standby)
+    lineage(leader, standby)
     assert same(leader, standby)
     CHANGES[change](standby.spool)
     assert compare(standby, is_written=False)
@@ -112,12 +112,12 @@ def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: 
     """The sides change places during the comparison."""
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"x" * 2 * BLOCK)
-    line(leader, standby)
+    lineage(leader, standby)
     rot(standby, (standby.spool if is_live else shadow_of(standby)) / name)
     standby.store.begin_comparison(is_written=False)
     while not standby.store.continue_comparison(0).is_done:
-        line(leader, standby)
-    line(leader, standby)
+        lineage(leader, standby)
+    lineage(leader, standby)
     assert tree(standby.spool) == tree(shadow_of(standby)) == tree(leader.spool)
     assert standby.store.rotten() == [standby.spool / name]
 
@@ -137,7 +137,7 @@ def test_a_finding_outlives_an_installation(pair: Pair, change: str) -> None:
     CHANGES[change](standby.spool)
     assert compare(standby, is_written=False)
     standby.store.install(version)
-    line(leader, standby)
+    lineage(leader, standby)
     assert same(leader, standby)
 
 
@@ -171,7 +171,7 @@ def test_a_standby_without_journals_reads_no_file(source: Member, target: Member
 def test_holes_are_not_read(pair: Pair) -> None:
     leader, standby = pair
     os.truncate(leader.spool / NAME, 64 << 20)
-    line(leader, standby)
+    lineage(leader, standby)
     with counted_reads() as lengths:
         assert not compare(leader, is_written=True)
     assert sum(lengths) < 4 << 20
@@ -180,7 +180,7 @@ def test_holes_are_not_read(pair: Pair) -> None:
 def test_it_waits_while_a_version_is_received(pair: Pair) -> None:
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"new")
-    version = leader.store.snapshot(leader.line_of(1), exact=True)
+    version = leader.store.snapshot(leader.lineage_of(1), exact=True)
     assert version is not None
     standby.store.begin_comparison(is_written=False)
     standby.store.receive(version, None)
@@ -194,7 +194,7 @@ def test_after_it_a_planned_move_reads_little(pair: Pair) -> None:
     leader, _ = pair
     compare(leader, is_written=True)
     with counted_reads() as lengths:
-        leader.store.last_snapshot(leader.line_of(1))
+        leader.store.last_snapshot(leader.lineage_of(1))
     assert sum(lengths) < BLOCK
 
 

@@ -47,15 +47,15 @@ def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> Non
     was fetched, and the one before it, come back.
     """
     second, before = held(fetched), tree(fetched.queue)
-    first = fetched.store.versions()[1].line
-    fetched.store.mark(fetched.line_of(2))
+    first = fetched.store.versions()[1].lineage
+    fetched.store.mark(fetched.lineage_of(2))
     overwrite(fetched, b"third")
     fetched.store.keep = 9
-    fetched.store.snapshot(fetched.line_of(2))
-    fetched.store.restore(second.version, fetched.line_of(3))
+    fetched.store.snapshot(fetched.lineage_of(2))
+    fetched.store.restore(second.version, fetched.lineage_of(3))
     assert tree(fetched.queue)[b""][3] == before[b""][3]
     assert (fetched.spool / "a\nname").read_bytes() == b"second"
-    fetched.store.restore(first.version, fetched.line_of(4))
+    fetched.store.restore(first.version, fetched.lineage_of(4))
     assert (fetched.spool / "a\nname").read_bytes() == b""
 
 
@@ -98,25 +98,25 @@ def test_a_controllee_was_quicker(fetched: Member) -> None:
     second = held(fetched)
     all_of_it(fetched)
     assert not fetched.store.catch_up()
-    line = fetched.store.snapshot(fetched.line_of(2))
-    assert line is not None
+    lineage = fetched.store.snapshot(fetched.lineage_of(2))
+    assert lineage is not None
     assert tree(fetched.path / ".job_queue.hadelect") == tree(fetched.queue)
     with pytest.raises(GoneError):
-        fetched.store.restore(second.version, fetched.line_of(3))
+        fetched.store.restore(second.version, fetched.lineage_of(3))
     assert not fetched.store.look(exact=True).dirty
 
 
 def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, place: Path) -> None:
     """Somebody wrote over a copy before its shadow had caught up: another member mends it."""
-    source, line = Member(place / "source"), held(fetched)
+    source, lineage = Member(place / "source"), held(fetched)
     overwrite(fetched, b"stranger")
     with pytest.raises(GoneError):
-        fetched.store.install(line, ALARM)
+        fetched.store.install(lineage, ALARM)
     replicate(source, fetched)
     assert same(source, fetched)
-    assert held(fetched) == line
+    assert held(fetched) == lineage
     fetched.reopen()
-    assert held(fetched) == line
+    assert held(fetched) == lineage
     assert not fetched.store.look(exact=True).dirty
     overwrite(source, b"fourth")
     source.snap()

@@ -25,7 +25,7 @@ MIB = 1 << 20
 
 
 class Forged(Seal):
-    def of_line(self, line: Lineage) -> bytes:
+    def of_lineage(self, lineage: Lineage) -> bytes:
         return b"\0" * SIZE
 
 
@@ -254,8 +254,10 @@ def leader_update(*daemons: Running) -> pb.Daemons:
     """As HAD says it."""
     return pb.Daemons(
         daemons=[
-            pb.Daemon(member=one.daemon.driver.rules.me, seat=seat, address=one.daemon.spec.me.name)
-            for seat, one in enumerate(daemons)
+            pb.Daemon(
+                member=one.daemon.driver.rules.me, seat=term_offset, address=one.daemon.spec.me.name
+            )
+            for term_offset, one in enumerate(daemons)
         ]
     )
 

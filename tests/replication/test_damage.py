@@ -16,11 +16,11 @@ from tests.replication.machines import Member, concerns, files_of, follow, saved
 HOUR = 3600
 
 
-def cause(line: Lineage | None) -> BreakCause | None:
+def cause(lineage: Lineage | None) -> BreakCause | None:
     """If this version is a break."""
-    assert line is not None
-    last = line.last_break
-    return last.cause if last and last.place == line.version.place else None
+    assert lineage is not None
+    last = lineage.last_break
+    return last.cause if last and last.place == lineage.version.place else None
 
 
 def submit(member: Member, jobs: int = 200, script: bytes = b"script") -> None:
@@ -118,10 +118,10 @@ def test_a_queue_that_drains_is_saved_once_without_an_alarm(target: Member) -> N
 def delete_a_new_queue(member: Member, turn: int) -> tuple[str, object]:
     """Return the name of the version before the deletion, and its files."""
     submit(member, 10, b"of turn %d" % turn)
-    line, before = member.snap(), files_of(member)
+    lineage, before = member.snap(), files_of(member)
     remove(member)
     assert cause(member.snap()) is BreakCause.VANISHED
-    return str(line.version), before
+    return str(lineage.version), before
 
 
 @pytest.mark.full
@@ -296,7 +296,7 @@ def test_a_version_that_was_only_received_is_not_rolled_back(
     source.snap()
     send(source, target)
     (target.spool / "new").write_bytes(b"job")
-    assert cause(target.store.snapshot(target.line_of(2))) is None
+    assert cause(target.store.snapshot(target.lineage_of(2))) is None
 
 
 # --- Emptied by a power cut ---
@@ -315,8 +315,8 @@ def test_emptied_files_get_their_content_back(source: Member) -> None:
     wanted = files_of(source)
     for path in (nested, source.queue):
         os.truncate(path, 0)
-    line = source.store.snapshot(source.line_of(2), gap=BreakCause.POWER_CUT)
-    assert (cause(line), files_of(source)) == (BreakCause.POWER_CUT, wanted)
+    lineage = source.store.snapshot(source.lineage_of(2), gap=BreakCause.POWER_CUT)
+    assert (cause(lineage), files_of(source)) == (BreakCause.POWER_CUT, wanted)
     assert concerns(source) == {"1.1": "alarm"}
     assert saved_files(source, "1.1") == held
 
@@ -324,7 +324,7 @@ def test_emptied_files_get_their_content_back(source: Member) -> None:
 def test_a_refill_that_leaves_no_difference_is_no_break(source: Member) -> None:
     source.snap()
     os.truncate(source.queue, 0)
-    assert source.store.snapshot(source.line_of(2), gap=BreakCause.POWER_CUT) is None
+    assert source.store.snapshot(source.lineage_of(2), gap=BreakCause.POWER_CUT) is None
     assert concerns(source) == {}
 
 
@@ -333,7 +333,7 @@ def test_a_file_is_refilled_whole_or_not_at_all(source: Member) -> None:
     source.snap()
     os.truncate(source.path / ".job_queue.hadelect", 2 << 20)
     os.truncate(source.queue, 0)
-    source.store.snapshot(source.line_of(2), gap=BreakCause.POWER_CUT)
+    source.store.snapshot(source.lineage_of(2), gap=BreakCause.POWER_CUT)
     assert (source.queue.stat().st_size, source.queue.stat().st_mode & 0o7777) == (0, 0o640)
 
 
@@ -347,9 +347,9 @@ def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
     before = files_of(target)
     for hashes in (range(0), range(5), range(5, 10)):
         remove(target, hashes)
-        line = target.snap()
+        lineage = target.snap()
         send(target, standby)
-        standby.store.install(line, None, cause(line) and before_break(cause(line)))
+        standby.store.install(lineage, None, cause(lineage) and before_break(cause(lineage)))
     assert [copy.name for copy in standby.store.saved_copies()] == ["1.1", "1.2"]
     assert saved_files(standby, "1.1") == before
     standby.store.close()

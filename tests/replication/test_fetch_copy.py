@@ -63,9 +63,9 @@ async def take_version(one: Running, *, saved: bool = False) -> str:
     """Gives the name of a version of the live files, or of a saved copy of it."""
 
     def take() -> str:
-        line = one.store.adopt(lambda digest: continued(None, Term(1), digest, one.store.number))
+        lineage = one.store.adopt(lambda digest: continued(None, Term(1), digest, one.store.number))
         copy = one.store.save_for_drill("a test") if saved else None
-        return copy.name if copy else str(line.version)
+        return copy.name if copy else str(lineage.version)
 
     return await one.daemon._worker.do(take)
 

@@ -109,7 +109,7 @@ async def test_an_idle_state_is_checked_and_never_changed(leader: Leader) -> Non
     """Neither the start counts as a write, nor our own reading, nor a file beside the state."""
     await leader.trigger.start()
     for _ in range(3):
-        leader.member.store.snapshot(leader.member.line_of(1), exact=True)
+        leader.member.store.snapshot(leader.member.lineage_of(1), exact=True)
         (leader.member.path / "spool.log").write_bytes(b"beside")
         assert not await leader.has_changed()
 

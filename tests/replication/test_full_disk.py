@@ -97,9 +97,9 @@ def _read_only(source: Member, disk: Path) -> None:
     with pytest.raises(StoreError, match="mount it read-write"):
         target.store.look()
     _mount(disk, MS_REMOUNT)
-    line = source.store.held
-    assert line is not None
-    target.store.install(line)
+    lineage = source.store.held
+    assert lineage is not None
+    target.store.install(lineage)
     assert same(source, target)
     assert not target.store.look(exact=True).dirty
     target.store.close()

@@ -54,24 +54,24 @@ def test_what_a_broken_off_transfer_wrote_over(
         replicate(leader, standby)
         caught_up(standby)
     leader.queue.write_bytes(b"B" * BLOCK + old[BLOCK:])
-    line, base = leader.snap(), standby.store.held
-    assert line
+    lineage, base = leader.snap(), standby.store.held
+    assert lineage
     assert base
-    incoming = standby.store.receive(line, base.version)
-    for change in leader.store.read_only.changes(line.version, base.version):
+    incoming = standby.store.receive(lineage, base.version)
+    for change in leader.store.read_only.changes(lineage.version, base.version):
         incoming.entry(change)
     refs = list(incoming.missing())
-    for ref, data in zip(refs, leader.store.read_only.read(line.version, refs), strict=True):
+    for ref, data in zip(refs, leader.store.read_only.read(lineage.version, refs), strict=True):
         incoming.block(ref, data)
     incoming.close()
-    standby.store.mark(standby.line_of(2))
+    standby.store.mark(standby.lineage_of(2))
     if not crowded:  # A day goes by.
         standby.store._parts.catalog.db.execute("UPDATE versions SET taken_at = taken_at - 90000")
     for number in range(2):
         standby.queue.write_bytes(b"%d" % number * BLOCK + old[BLOCK:])
-        standby.store.snapshot(standby.line_of(2))
+        standby.store.snapshot(standby.lineage_of(2))
     for kept in standby.store.versions()[2:]:
-        standby.store.restore(kept.line.version, standby.line_of(3))
+        standby.store.restore(kept.lineage.version, standby.lineage_of(3))
         assert standby.queue.read_bytes() == old
 
 
@@ -93,7 +93,7 @@ def test_a_former_leaders_files_are_no_copy(
         mapped[BLOCK : BLOCK + 5] = b"wrong"
     for number in range(3):
         (leader.spool / "x").write_bytes(b"%d" % number)
-        leader.store.snapshot(leader.line_of(2))
+        leader.store.snapshot(leader.lineage_of(2))
         replicate(leader, former)
         assert same(leader, former)
 
@@ -111,7 +111,7 @@ def test_a_former_leader_catches_up_in_pieces(
     former.snap()
     replicate(former, leader)
     (leader.spool / "7").write_bytes(b"new")
-    leader.store.snapshot(leader.line_of(2))
+    leader.store.snapshot(leader.lineage_of(2))
     replicate(leader, former)
     touched: list[bytes] = []
     settle = Shadow._set

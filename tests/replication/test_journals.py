@@ -285,7 +285,7 @@ def test_a_snapshot_that_has_failed_does_not_take_the_warning_away(pair: Pair) -
 
 def test_a_full_snapshot_finds_it(pair: Pair) -> None:
     hide_a_change(pair)
-    pair.leader.store.snapshot(pair.leader.line_of(1), exact=True)
+    pair.leader.store.snapshot(pair.leader.lineage_of(1), exact=True)
     replicate(pair.leader, pair.standby)
     assert same(pair.leader, pair.standby)
 
@@ -300,10 +300,10 @@ def test_a_new_daemon_finds_it(pair: Pair, monkeypatch) -> None:
 
 
 def test_the_last_copy_has_it_even_if_the_file_stays_open(pair: Pair) -> None:
-    pair.leader.store.snapshot(pair.leader.line_of(1), exact=True)
+    pair.leader.store.snapshot(pair.leader.lineage_of(1), exact=True)
     pair.leader.store.compare_early()
     hide_a_change(pair)
-    pair.leader.store.last_snapshot(pair.leader.line_of(1))
+    pair.leader.store.last_snapshot(pair.leader.lineage_of(1))
     replicate(pair.leader, pair.standby)
     assert same(pair.leader, pair.standby)
 

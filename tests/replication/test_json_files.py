@@ -71,7 +71,7 @@ def test_a_note_that_cannot_be_read_is_told(tmp_path: Path, text: str) -> None:
 @pytest.mark.parametrize("sent_at", [None, Millis(0), Millis(123_456)])
 def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
     said = Advert(
-        line=Lineage(KNOWN, (TermEnd(Term(1), 3, 9), TermEnd(Term(1), 5, 8)), 7),
+        lineage=Lineage(KNOWN, (TermEnd(Term(1), 3, 9), TermEnd(Term(1), 5, 8)), 7),
         known=KNOWN,
         age_ms=Millis(7),
         idle_ms=Millis(8),
@@ -86,21 +86,21 @@ def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
 def test_a_line_of_an_earlier_release() -> None:
     """It names no stores."""
     said = pb.Line(version=put_version(KNOWN), ends=[pb.End(term=1, sequence=3)])
-    assert wire.take_line(said) == Lineage(KNOWN, (TermEnd(Term(1), 3),))
+    assert wire.take_lineage(said) == Lineage(KNOWN, (TermEnd(Term(1), 3),))
 
 
 def test_a_break_arrives_as_it_was_sent() -> None:
     """A cause of a later release is still a break; one after its version is nonsense."""
-    line = as_break(Lineage(KNOWN), BreakCause.VANISHED)
-    advert = Advert(line=line, clean=True)
+    lineage = as_break(Lineage(KNOWN), BreakCause.VANISHED)
+    advert = Advert(lineage=lineage, clean=True)
     assert wire.take_advert(wire.put_advert(advert)) == advert
-    said = wire.put_line(line)
+    said = wire.put_lineage(lineage)
     assert said is not None
     said.last_break.cause = "flood"
-    assert wire.take_line(said) == as_break(line, BreakCause.UNKNOWN)
+    assert wire.take_lineage(said) == as_break(lineage, BreakCause.UNKNOWN)
     said.last_break.sequence += 1
     with pytest.raises(wire.ProtocolError, match="comes after its version"):
-        wire.take_line(said)
+        wire.take_lineage(said)
 
 
 END = TermEnd(Term(64), 7, 9)

@@ -119,11 +119,11 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
 
 def _written_over(member: Member) -> None:
     """By a scheduler; then the version that was fetched is restored."""
-    fetched = member.store.versions()[0].line
+    fetched = member.store.versions()[0].lineage
     member.queue.write_bytes(b"written over")
     (member.spool / "fresh").unlink()
-    member.store.snapshot(member.line_of(2))
-    member.store.restore(fetched.version, member.line_of(3))
+    member.store.snapshot(member.lineage_of(2))
+    member.store.restore(fetched.version, member.lineage_of(3))
 
 
 def _bare(trees: list[dict[bytes, tuple[object, ...]]]) -> object:
@@ -165,7 +165,7 @@ def _prepared_to_save(path: Path, what: str) -> tuple[object, object, list[objec
         member.queue.write_bytes(b"")
         result = _contents(member), refilled, [first]
     if what == "restore saved":
-        member.store.adopt(member.line_of(1))
+        member.store.adopt(member.lineage_of(1))
         result = changed, first, [first, changed]
     source.store.close()
     member.store.close()
@@ -223,13 +223,13 @@ def _work(member: Member, source: Member, what: str) -> None:
         case "restore":
             if member.store.held is not None and member.store.held.version.term == 1:
                 oldest = member.store.versions()[-1]
-                member.store.restore(oldest.line.version, member.line_of(2))
+                member.store.restore(oldest.lineage.version, member.lineage_of(2))
         case _:
             _work_that_saves(member, what)
 
 
 def _work_that_saves(member: Member, what: str) -> None:
-    store, line_of = member.store, member.line_of(2)
+    store, lineage_of = member.store, member.lineage_of(2)
     if store.held is not None and store.held.version.term == 2:
         return
     match what:
@@ -237,13 +237,13 @@ def _work_that_saves(member: Member, what: str) -> None:
             if store.received is not None:
                 store.install(store.received, ALARM, KEPT)
         case "break":
-            store.snapshot(line_of, gap=BreakCause.EDITED)
+            store.snapshot(lineage_of, gap=BreakCause.EDITED)
         case "refill":
-            store.snapshot(line_of, gap=BreakCause.POWER_CUT)
+            store.snapshot(lineage_of, gap=BreakCause.POWER_CUT)
         case "adopt":
-            store.adopt(line_of)
+            store.adopt(lineage_of)
         case _:
-            store.restore("1.1", line_of)
+            store.restore("1.1", lineage_of)
 
 
 def _before_a_step(left: int) -> None:

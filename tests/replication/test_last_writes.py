@@ -24,14 +24,14 @@ def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     member.spool.mkdir()
     for name in ("db", "job.1", "job.2"):
         (member.spool / name).write_bytes(b"0")
-    member.store.snapshot(member.line_of(1), exact=True)
+    member.store.snapshot(member.lineage_of(1), exact=True)
     member.store.scan_ahead()
     yield member
     member.store.close()
 
 
 def has_all(leader: Member) -> bool:
-    leader.store.last_snapshot(leader.line_of(1))
+    leader.store.last_snapshot(leader.lineage_of(1))
     return tree(leader.path / ".spool.hadelect") == tree(leader.spool)
 
 
@@ -63,7 +63,7 @@ def test_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
     if name == "other name":
         (leader.path / name).hardlink_to(leader.spool / "db")
     with mapped(leader.path / name) as memory:
-        leader.store.snapshot(leader.line_of(1), exact=True)
+        leader.store.snapshot(leader.lineage_of(1), exact=True)
         leader.store.compare_early()
         memory[:] = b"2"
     assert has_all(leader)
@@ -95,11 +95,11 @@ def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> No
     leader.store.compare_early()
     os.link(leader.spool / "db", leader.path / "other name")
     (leader.path / "other name").write_bytes(b"late")
-    leader.store.last_snapshot(leader.line_of(1))
+    leader.store.last_snapshot(leader.lineage_of(1))
     leader.store.scan_ahead()
     replicate(leader, successor)
     (successor.spool / "job.3").write_bytes(b"0")
-    successor.store.snapshot(successor.line_of(2))
+    successor.store.snapshot(successor.lineage_of(2))
     replicate(successor, leader)
     [copy] = leader.store.saved_copies()
     assert (copy.path / "1.spool/db").read_bytes() == b"late"

@@ -39,18 +39,18 @@ def replaced_directory(member: Member) -> None:
 
 def install(source: Member, target: Member) -> None:
     source.queue.write_bytes(b"newer")
-    line = source.snap()
+    lineage = source.snap()
     send(source, target)
-    target.store.install(line)
+    target.store.install(lineage)
 
 
 def save_and_install(source: Member, target: Member) -> None:
     (target.spool / "job").write_bytes(b"written soon")
     target.queue.write_bytes(b"written soon")
     source.queue.write_bytes(b"newer")
-    line = source.snap()
+    lineage = source.snap()
     send(source, target)
-    target.store.install(line, ALARM)
+    target.store.install(lineage, ALARM)
 
 
 def repair(_: Member, target: Member) -> None:
@@ -59,7 +59,7 @@ def repair(_: Member, target: Member) -> None:
 
 
 def restore(_: Member, target: Member) -> None:
-    target.store.restore(target.store.held.version, target.line_of(2))
+    target.store.restore(target.store.held.version, target.lineage_of(2))
 
 
 WORK = [install, save_and_install, repair, restore]

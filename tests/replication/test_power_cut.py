@@ -82,7 +82,7 @@ def submit(member: Member, job: int) -> None:
 
 def follow(leader: Member, standby: Member, term: int, job: int) -> None:
     submit(leader, job)
-    leader.store.snapshot(leader.line_of(term))
+    leader.store.snapshot(leader.lineage_of(term))
     replicate(leader, standby)
 
 
@@ -155,7 +155,7 @@ def test_power_cuts_as_leader_and_as_standby(
     for term in range(1, 12, 2):
         for _ in range(dice.randint(1, 2)):
             work(machine, dice)
-            machine.store.snapshot(machine.line_of(term))
+            machine.store.snapshot(machine.lineage_of(term))
             replicate(machine, other)
         if dice.random() < 0.7:
             work(machine, dice)
@@ -163,7 +163,7 @@ def test_power_cuts_as_leader_and_as_standby(
             machine.lose_power(after_commit=dice.random() < 0.7)
         for _ in range(dice.randint(1, 4)):
             work(other, dice)
-            other.store.snapshot(other.line_of(term + 1))
+            other.store.snapshot(other.lineage_of(term + 1))
             replicate(other, machine)
             for _ in range(dice.choice((0, 3, 999))):
                 machine.store.catch_up(0)
@@ -180,7 +180,7 @@ def append_lines(leader: Member, standby: Member, term: int, dice: random.Random
             journal.write(dice.randbytes(dice.choice((1, 100, BLOCK))))
             if dice.random() < 0.3:
                 os.fsync(journal.fileno())
-            leader.store.snapshot(leader.line_of(term))
+            leader.store.snapshot(leader.lineage_of(term))
             replicate(leader, standby)
             assert same(leader, standby)
 

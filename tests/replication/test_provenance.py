@@ -47,11 +47,11 @@ def is_elsewhere(member: Member) -> tuple[bool, bool]:
 
 
 def test_the_next_run_finds_the_record(source: Member) -> None:
-    line = source.snap()
+    lineage = source.snap()
     source.store.persist(ENDED)
     edit(file_of(source), of_a_later_release=1)
     now = found(source)
-    assert (now.held, now.provenance, now.rebooted, now.in_use) == (line, ENDED, False, False)
+    assert (now.held, now.provenance, now.rebooted, now.in_use) == (lineage, ENDED, False, False)
     edit(file_of(source), boot="another")
     with source.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
@@ -97,12 +97,12 @@ def test_a_record_is_stale_after_an_earlier_release_has_led(source: Member) -> N
     """That release takes versions of a later term, and does not touch the file."""
     source.snap()
     source.store.persist(ENDED)
-    source.store.mark(source.line_of(5))
+    source.store.mark(source.lineage_of(5))
     assert found(source).provenance is None
 
 
 def test_the_longest_record_fits_one_sector(source: Member) -> None:
-    source.store.snapshot(source.line_of(1 << 62))
+    source.store.snapshot(source.lineage_of(1 << 62))
     source.store.persist(Provenance(Term(1 << 62), Phase.REPLACED, BreakCause.OTHER_DIRECTORY))
     assert file_of(source).stat().st_size == SIZE
 
@@ -141,7 +141,7 @@ def test_another_directory(source: Member, place: Path, ends_by: str) -> None:
     if ends_by == "accept":
         member.store.provenance_file.accept_directory()
     elif ends_by == "adopt":
-        member.store.adopt(member.line_of(2))
+        member.store.adopt(member.lineage_of(2))
     else:
         state.rename(place / "second")
         first.rename(state)
@@ -162,7 +162,7 @@ def test_the_mark_is_not_replicated(source: Member, target: Member) -> None:
 
 
 def test_a_break_is_kept_and_passed_on(source: Member, target: Member) -> None:
-    source.store.adopt(source.line_of(1))
+    source.store.adopt(source.lineage_of(1))
     source.queue.write_bytes(b"later")
     follow(source, target)
     held = found(target).held
@@ -187,7 +187,7 @@ def test_a_version_that_an_earlier_release_installed_can_be_repaired(
     source: Member, target: Member
 ) -> None:
     """That release has dropped the break, and the peer still names it."""
-    source.store.adopt(source.line_of(1))
+    source.store.adopt(source.lineage_of(1))
     replicate(source, target)
     set_break(target, None)
     target.reopen()

@@ -62,7 +62,7 @@ def test_a_shadow_takes_no_room(disk: Path) -> None:
     replicate(source, target)
     assert same(source, target)
     assert old is not None
-    source.store.restore(old.version, source.line_of(2))
+    source.store.restore(old.version, source.lineage_of(2))
     assert source.queue.read_bytes() == content
     source.store.close()
     target.store.close()

@@ -63,9 +63,9 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
             file.write(b"%09d" % turn * 5000)
         (member.spool / f"job.{turn}").write_bytes(b"job %d" % turn)
         (member.spool / f"job.{turn - 3}").unlink(missing_ok=True)
-        line = member.snap()
-        assert line is not None
-        contents[line.version] = tree(member.queue)[b""][3], tree(member.spool)
+        lineage = member.snap()
+        assert lineage is not None
+        contents[lineage.version] = tree(member.queue)[b""][3], tree(member.spool)
         kept = member.path / "replication" / "packs"
         assert sum(path.stat().st_blocks * 512 for path in kept.iterdir()) < 60 * BLOCK
     member.store.keep = 99
@@ -73,9 +73,9 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
     assert len(ages) == 3 + 1  # And the one that was held a moment ago.
     assert all(young < old for young, old in pairwise(ages))
     for old in member.store.versions():
-        member.store.restore(old.line.version, member.line_of(2))
+        member.store.restore(old.lineage.version, member.lineage_of(2))
         now = tree(member.queue)[b""][3], tree(member.spool)
-        assert now == contents[old.line.version]
+        assert now == contents[old.lineage.version]
     member.store.close()
 
 

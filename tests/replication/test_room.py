@@ -53,7 +53,7 @@ def rewrite(member: Member, size: int = MIB) -> None:
 
 
 def names(member: Member) -> list[str]:
-    return [str(one.line.version) for one in member.store.versions()]
+    return [str(one.lineage.version) for one in member.store.versions()]
 
 
 @pytest.mark.full
@@ -83,7 +83,7 @@ def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, 
         assert 1 < len(listed) < 5
         (small.path / "others").unlink()
         assert not small.store.check_room().warnings
-        small.store.restore(small.store.versions()[-1].line.version, small.line_of(2))
+        small.store.restore(small.store.versions()[-1].lineage.version, small.lineage_of(2))
         assert files_of(small) == contents[listed[-1]]
 
     in_a_namespace(story)
@@ -133,12 +133,12 @@ def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: boo
         small.queue.write_bytes(b"edited")
         leave_free(small, 29 * MIB // 2 if enough else 13 * MIB)
         if enough:
-            small.store.snapshot(small.line_of(2), gap=BreakCause.EDITED)
+            small.store.snapshot(small.lineage_of(2), gap=BreakCause.EDITED)
             assert concerns(small) == {"1.1": "alarm", "1.3": "alarm"}
             assert saved_files(small, "1.3") == before
             return
         with pytest.raises(NoRoomToSaveError, match="MiB more must be free"):
-            small.store.snapshot(small.line_of(2), gap=BreakCause.EDITED)
+            small.store.snapshot(small.lineage_of(2), gap=BreakCause.EDITED)
         assert (len(names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
 
     in_a_namespace(story)
@@ -151,13 +151,13 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
     def story() -> None:
         _, small = with_versions_and_copies(place)
         name = "1.2" if source == "copy" else "1.1"
-        wanted = name if source == "copy" else small.store.versions()[-1].line.version
+        wanted = name if source == "copy" else small.store.versions()[-1].lineage.version
         files = saved_files(small, name)
         leave_free(small, 29 * MIB // 2)
         with pytest.raises(NoRoomToSaveError):
-            small.store.restore(wanted, small.line_of(2))
+            small.store.restore(wanted, small.lineage_of(2))
         leave_free(small, RESERVE)
-        small.store.restore(wanted, small.line_of(2), unsaved=True)
+        small.store.restore(wanted, small.lineage_of(2), unsaved=True)
         assert files_of(small) == files
 
     in_a_namespace(story)

@@ -33,9 +33,9 @@ MIB = 1 << 20
 
 def write(member: Member, content: bytes) -> Version:
     member.queue.write_bytes(content)
-    line = member.snap()
-    assert line is not None
-    return line.version
+    lineage = member.snap()
+    assert lineage is not None
+    return lineage.version
 
 
 def add_odd_files(member: Member) -> None:
@@ -72,7 +72,7 @@ def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
     assert concerns(target) == {"1.1": "kept", "1.1-files": "alarm"}
     assert saved_files(target, name) == wanted
     assert (target.store.saved_copy(name).path / "1.spool/holes").stat().st_blocks * 512 <= MIB
-    target.store.restore(name, target.line_of(2))
+    target.store.restore(name, target.lineage_of(2))
     assert files_of(target) == wanted
     assert not target.store.look(exact=True).dirty
     replicate(target, source)
@@ -218,10 +218,10 @@ def test_a_restore_can_be_undone(source: Member, live: str) -> None:
     if live != "clean":
         source.queue.write_bytes(b"third" if live == "changed" else b"")
     before = files_of(source)
-    line = source.store.restore(first, source.line_of(2))
-    assert line.last_break is not None
-    assert (line.last_break.cause, files_of(source)) == (BreakCause.RESTORED, old)
-    source.store.restore(source.store.just_saved[0].name, source.line_of(2))
+    lineage = source.store.restore(first, source.lineage_of(2))
+    assert lineage.last_break is not None
+    assert (lineage.last_break.cause, files_of(source)) == (BreakCause.RESTORED, old)
+    source.store.restore(source.store.just_saved[0].name, source.lineage_of(2))
     assert files_of(source) == before
     assert set(concerns(source).values()) == {"kept"}
 
@@ -238,12 +238,14 @@ def test_trying_one_version_removes_no_other(
             clock[0] += 100
             taken = write(source, b"%d.%d" % (session, turn))
             contents[taken] = files_of(source)
-        listed = [one.line.version for one in source.store.versions()]
+        listed = [one.lineage.version for one in source.store.versions()]
         for version in reversed(listed):
             clock[0] += 100
-            contents[source.store.restore(version, source.line_of(1)).version] = contents[version]
+            contents[source.store.restore(version, source.lineage_of(1)).version] = contents[
+                version
+            ]
             assert files_of(source) == contents[version]
-            assert set(listed) <= {one.line.version for one in source.store.versions()}
+            assert set(listed) <= {one.lineage.version for one in source.store.versions()}
     clock[0] += store_parts.LONG
     write(source, b"the next day")
     assert len(source.store.versions()) == source.store.keep
@@ -252,20 +254,20 @@ def test_trying_one_version_removes_no_other(
 def test_a_restore_that_cannot_work_changes_nothing(source: Member) -> None:
     source.snap()
     source.queue.write_bytes(b"adopted")
-    source.store.adopt(source.line_of(1))
+    source.store.adopt(source.lineage_of(1))
     before, path = files_of(source), source.store.saved_copy("1.1").path
     with pytest.raises(GoneError, match=r"9\.9 is not kept here; .*1\.2, 1\.1; saved copies: 1\.1"):
         source.store.source_named("9.9")
     with source.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
         with pytest.raises(LockedError):
-            source.store.restore("1.1", source.line_of(2))
+            source.store.restore("1.1", source.lineage_of(2))
         with pytest.raises(LockedError):
-            source.store.adopt(source.line_of(2))
+            source.store.adopt(source.lineage_of(2))
     shutil.rmtree(path / "1.spool")
     (path / "0.job_queue").unlink()
     with pytest.raises(EmptyStateError, match="nothing to restore"):
-        source.store.restore("1.1", source.line_of(2))
+        source.store.restore("1.1", source.lineage_of(2))
     assert (files_of(source), list(concerns(source))) == (before, ["1.1"])
 
 
@@ -278,9 +280,9 @@ def test_adopted_files_are_a_break(source: Member, target: Member, had: str) -> 
     if had == "another":
         source.queue.write_bytes(b"a backup")
     before = files_of(source)
-    line = source.store.adopt(source.line_of(2))
-    assert line.last_break is not None
-    assert (line.last_break.place, line.last_break.cause) == ((2, 1), BreakCause.ADOPTED)
+    lineage = source.store.adopt(source.lineage_of(2))
+    assert lineage.last_break is not None
+    assert (lineage.last_break.place, lineage.last_break.cause) == ((2, 1), BreakCause.ADOPTED)
     assert concerns(source) == ({"1.1": "kept"} if had == "another" else {})
     assert all(saved_files(source, name) == held for name in concerns(source))
     replicate(source, target)
@@ -290,5 +292,5 @@ def test_adopted_files_are_a_break(source: Member, target: Member, had: str) -> 
 def test_nothing_is_not_adopted(target: Member) -> None:
     target.queue.touch()
     with pytest.raises(EmptyStateError, match="nothing to adopt"):
-        target.store.adopt(target.line_of(1))
+        target.store.adopt(target.lineage_of(1))
     assert target.store.held is None

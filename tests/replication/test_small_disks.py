@@ -69,17 +69,17 @@ def filled(path: Path) -> Member:
 
 
 def replace_it(source: Member, member: Member, work: str, *, unsaved: bool) -> None:
-    store, line_of = member.store, member.line_of(2)
+    store, lineage_of = member.store, member.lineage_of(2)
     assert source.store.held is not None
     match work:
         case "install":
             store.install(source.store.held, ALARM, KEPT, unsaved=unsaved)
         case "snapshot":
-            store.snapshot(line_of, gap=BreakCause.EDITED, unsaved=unsaved)
+            store.snapshot(lineage_of, gap=BreakCause.EDITED, unsaved=unsaved)
         case "adopt":
-            store.adopt(line_of, unsaved=unsaved)
+            store.adopt(lineage_of, unsaved=unsaved)
         case _:
-            store.restore(source.store.held.version, line_of, unsaved=unsaved)
+            store.restore(source.store.held.version, lineage_of, unsaved=unsaved)
 
 
 @pytest.mark.full
@@ -133,7 +133,7 @@ def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
         assert same(source, member)
         (member.store.saved_copy("1.1").path / "0.job_queue").chmod(0)
         with pytest.raises(StoreError, match="may not read it"):
-            member.store.restore("1.1", member.line_of(2))
+            member.store.restore("1.1", member.lineage_of(2))
         assert list(concerns(member)) == ["1.1"]
 
     in_a_namespace(story)

@@ -92,7 +92,7 @@ def test_old_versions_come_back(
     assert len(source.store.versions()) == 3
     old = lines[1]
     assert old is not None
-    restored = source.store.restore(old.version, source.line_of(2))
+    restored = source.store.restore(old.version, source.lineage_of(2))
     assert restored.version.term == 2
     assert tree(source.queue)[b""][3] == trees[1][b""][3]
     assert not source.store.look(exact=True).dirty
@@ -100,7 +100,7 @@ def test_old_versions_come_back(
     assert tree(source.queue)[b""][3] == tree(target.queue)[b""][3]
     assert lines[2] is not None
     with pytest.raises(GoneError):
-        source.store.restore(lines[2].version, source.line_of(3))
+        source.store.restore(lines[2].version, source.lineage_of(3))
 
 
 def test_what_is_expected_at_a_start(source: Member, target: Member) -> None:
@@ -133,7 +133,7 @@ def test_a_file_that_a_power_cut_left_empty_is_brought_back(
         pass
     assert "is empty since this machine was started anew" in source.store.look().missing
     with pytest.raises(EmptyStateError, match="started anew"):
-        source.store.mark(source.line_of(2))
+        source.store.mark(source.lineage_of(2))
     held = source.store.held
     assert held is not None
     source.store.install(held)
@@ -202,7 +202,7 @@ def test_a_mark_costs_nothing_and_is_served(source: Member, target: Member) -> N
     """The first version of a term has the content that is held: no block goes over."""
     source.snap()
     replicate(source, target)
-    marked = source.store.mark(source.line_of(5))
+    marked = source.store.mark(source.lineage_of(5))
     assert str(marked.version) == "5.1"
     assert replicate(source, target) == 0
     assert target.store.held == marked
@@ -223,9 +223,9 @@ def test_a_manifest_that_leads_out_is_refused(
     source: Member, target: Member, change: EntryChange
 ) -> None:
     """No entry of a peer names anything outside its root."""
-    line = source.snap()
-    assert line is not None
-    incoming = target.store.receive(line, None)
+    lineage = source.snap()
+    assert lineage is not None
+    incoming = target.store.receive(lineage, None)
     with pytest.raises(Refused):
         incoming.entry(change)
 
@@ -233,10 +233,10 @@ def test_a_manifest_that_leads_out_is_refused(
 def test_nothing_is_written_through_a_link(source: Member, target: Member) -> None:
     """A manifest with a link and an entry below it has a stray entry: refused as a whole."""
     (source.spool / "way").symlink_to("/tmp")
-    line = source.snap()
-    assert line is not None
-    incoming = target.store.receive(line, None)
-    for change in source.store.read_only.changes(line.version, None):
+    lineage = source.snap()
+    assert lineage is not None
+    incoming = target.store.receive(lineage, None)
+    for change in source.store.read_only.changes(lineage.version, None):
         incoming.entry(change)
     incoming.entry(EntryChange(1, b"way/in", Kind.FILE))
     with pytest.raises(Refused, match="not in a directory"):
@@ -248,13 +248,13 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     """Truncated, oversized, of another digest, never asked for: refused, and the right one still
     arrives; what has arrived is not asked for again after a restart.
     """
-    line = source.snap()
-    assert line is not None
-    incoming = target.store.receive(line, None)
-    for change in source.store.read_only.changes(line.version, None):
+    lineage = source.snap()
+    assert lineage is not None
+    incoming = target.store.receive(lineage, None)
+    for change in source.store.read_only.changes(lineage.version, None):
         incoming.entry(change)
     ref = next(incoming.missing())
-    (data,) = source.store.read_only.read(line.version, [ref])
+    (data,) = source.store.read_only.read(lineage.version, [ref])
     for bad in (data[:-1], data + b"x", bytes(len(data))):
         with pytest.raises(Refused):
             incoming.block(ref, bad)
@@ -263,28 +263,28 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     incoming.block(ref, data)
     target.reopen()
     assert send(source, target) == sum(map(len, (b"content", b"bytes")))
-    older = Lineage(replace(line.version, sequence=line.version.sequence - 1))
+    older = Lineage(replace(lineage.version, sequence=lineage.version.sequence - 1))
     with pytest.raises(Refused, match="not newer"):
         source.store.receive(older, None)
 
 
 def test_rot_in_the_shadow_is_not_served(source: Member) -> None:
     """A block of the shadow that is not what it was is read from the live file instead."""
-    line = source.snap()
-    assert line is not None
+    lineage = source.snap()
+    assert lineage is not None
     shadow = source.path / ".job_queue.hadelect"
     known = shadow.stat()
     with shadow.open("r+b") as file:
         file.write(b"rotten")
     os.utime(shadow, ns=(known.st_atime_ns, known.st_mtime_ns))
-    refs = [ref for ref in _refs(source, line) if ref.root == 0]
-    assert b"".join(source.store.read_only.read(line.version, refs)) == source.queue.read_bytes()
+    refs = [ref for ref in _refs(source, lineage) if ref.root == 0]
+    assert b"".join(source.store.read_only.read(lineage.version, refs)) == source.queue.read_bytes()
 
 
-def _refs(source: Member, line: Lineage) -> list:  # type: ignore[type-arg]
+def _refs(source: Member, lineage: Lineage) -> list:  # type: ignore[type-arg]
     other = Member(source.path / "other")
-    incoming = other.store.receive(line, None)
-    for change in source.store.read_only.changes(line.version, None):
+    incoming = other.store.receive(lineage, None)
+    for change in source.store.read_only.changes(lineage.version, None):
         incoming.entry(change)
     refs = list(incoming.missing())
     other.store.close()
@@ -355,14 +355,14 @@ def test_a_store_of_an_earlier_release(source: Member) -> None:
 
 def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
     """Of a touched file only the time is sent, and a touched copy does not count as changed."""
-    line = source.snap()
+    lineage = source.snap()
     replicate(source, target)
     os.utime(source.queue, ns=(1, 1_000_000_007))
     assert not source.store.look().dirty
     touched = source.snap()
     assert touched is not None
-    assert line is not None
-    assert touched.version.digest == line.version.digest
+    assert lineage is not None
+    assert touched.version.digest == lineage.version.digest
     assert replicate(source, target) == 0
     assert same(source, target)
     assert source.snap() is None
@@ -376,14 +376,14 @@ def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -
     fill(target)
     target.queue.write_bytes(b"another line")
     send(source, target)
-    line = target.store.received
-    assert line is not None
+    lineage = target.store.received
+    assert lineage is not None
     with target.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
         with pytest.raises(LockedError):
-            target.store.install(line, ALARM)
+            target.store.install(lineage, ALARM)
     assert target.store.saved_copies() == []
-    target.store.install(line, ALARM)
+    target.store.install(lineage, ALARM)
     (copy,) = target.store.just_saved
     assert (copy.path / "0.job_queue").read_bytes() == b"another line"
     assert same(source, target)
@@ -522,9 +522,9 @@ def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member)
         source.queue.write_bytes(b"turn %d" % turn)
         lines.append(source.snap())
     told = lines[5]
-    assert told not in [kept.line for kept in source.store.versions()]
-    for line in (told, lines[-1]):
-        send(source, target, line)
+    assert told not in [kept.lineage for kept in source.store.versions()]
+    for lineage in (told, lines[-1]):
+        send(source, target, lineage)
     assert target.store.received == source.store.held
 
 
@@ -560,14 +560,14 @@ def test_a_block_that_changes_under_the_copy(
                 file.write(data)
 
     monkeypatch.setattr(disk, "before", race)
-    line = source.snap()
-    assert line is not None
+    lineage = source.snap()
+    assert lineage is not None
     monkeypatch.undo()
     taken = (source.path / ".job_queue.hadelect").read_bytes()
     assert taken.startswith(b"looked at" if room else b"copied in")
     assert taken[9:] == source.queue.read_bytes()[9:]
-    refs = [ref for ref in _refs(source, line) if ref.root == 0]
-    assert b"".join(source.store.read_only.read(line.version, refs)) == taken
+    refs = [ref for ref in _refs(source, lineage) if ref.root == 0]
+    assert b"".join(source.store.read_only.read(lineage.version, refs)) == taken
     assert (source.snap() is not None) == bool(room)
     assert not source.store.look(exact=True).dirty
 
@@ -699,10 +699,10 @@ def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
             raise OSError(errno.EIO, "gone")
 
     monkeypatch.setattr(disk, "before", fail)
-    line = target.store.received
-    assert line is not None
+    lineage = target.store.received
+    assert lineage is not None
     with pytest.raises(StoreError, match="the disk is failing"):
-        target.store.install(line)
+        target.store.install(lineage)
     monkeypatch.undo()
     with target.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
@@ -714,7 +714,7 @@ def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
         assert not (target.spool / "fresh").exists()
     target.store = target.open()
     assert same(source, target)
-    assert target.store.held == line
+    assert target.store.held == lineage
 
 
 @pytest.mark.parametrize("lost", ["job_queue", "spool"])
@@ -736,10 +736,10 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
             disk.remove_tree(os.open(target.path, os.O_RDONLY), os.fsencode(f".{lost}.hadelect"))
 
     monkeypatch.setattr(disk, "before", delete)
-    line = target.store.received
-    assert line is not None
+    lineage = target.store.received
+    assert lineage is not None
     with pytest.raises(GoneError, match="is gone: fetched again"):
-        target.store.install(line)
+        target.store.install(lineage)
     assert target.store.held == before
     assert not target.store.look(exact=True).dirty
     replicate(source, target)
@@ -763,10 +763,10 @@ def test_all_files_are_lost_in_the_middle_of_a_switch(
             raise OSError(errno.EIO, "gone")
 
     monkeypatch.setattr(disk, "before", fail)
-    line = target.store.received
-    assert line is not None
+    lineage = target.store.received
+    assert lineage is not None
     with pytest.raises(StoreError, match="the disk is failing"):
-        target.store.install(line)
+        target.store.install(lineage)
     monkeypatch.undo()
     target.store._parts.close()
     os.close(target.store._lock)
@@ -775,5 +775,5 @@ def test_all_files_are_lost_in_the_middle_of_a_switch(
         shadow = path.with_name(f".{path.name}.hadelect")
         shutil.rmtree(shadow) if shadow.is_dir() else shadow.unlink()
     target.store = target.open()
-    assert target.store.held == line
+    assert target.store.held == lineage
     assert target.store.look().missing

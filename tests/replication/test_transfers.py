@@ -87,11 +87,11 @@ async def test_a_stream_that_is_not_what_it_should_be(
 
 async def fetched(leader: Running, backup: Running) -> None:
     """As often as it takes."""
-    line = leader.store.held
-    assert line is not None
-    while backup.store.received != line:
+    lineage = leader.store.held
+    assert lineage is not None
+    while backup.store.received != lineage:
         try:
-            await backup.daemon.downloads.fetch(leader.daemon.driver.rules.me, line)
+            await backup.daemon.downloads.fetch(leader.daemon.driver.rules.me, lineage)
         except PeerError:
             continue
 

@@ -120,12 +120,12 @@ class Trees(RuleBasedStateMachine):
     @rule()
     def snap(self) -> None:
         try:
-            line = self.leader.store.snapshot(self.leader.line_of(self.term))
+            lineage = self.leader.store.snapshot(self.leader.lineage_of(self.term))
         except EmptyStateError:
             self.leader.queue.write_bytes(b"not empty")
-            line = self.leader.store.snapshot(self.leader.line_of(self.term))
-        if line is not None:
-            self.kept[str(line.version)] = line, contents(self.leader)
+            lineage = self.leader.store.snapshot(self.leader.lineage_of(self.term))
+        if lineage is not None:
+            self.kept[str(lineage.version)] = lineage, contents(self.leader)
 
     @rule()
     def copy(self) -> None:
@@ -158,7 +158,7 @@ class Trees(RuleBasedStateMachine):
         self.copy()
         self.leader, self.backup = self.backup, self.leader
         self.term += 1
-        self.leader.store.mark(self.leader.line_of(self.term))
+        self.leader.store.mark(self.leader.lineage_of(self.term))
         all_of_it(self.leader)
 
     @rule(back=st.integers(0, 2))
@@ -166,14 +166,14 @@ class Trees(RuleBasedStateMachine):
         """The last ones that this member snapped itself; those that it fetched if it caught up."""
         self.snap()
         versions = self.leader.store.versions()
-        old = versions[min(back, len(versions) - 1)].line
+        old = versions[min(back, len(versions) - 1)].lineage
         known = self.kept.get(str(old.version))
-        if known is None or any(kept.line.version.term != self.term for kept in versions):
+        if known is None or any(kept.lineage.version.term != self.term for kept in versions):
             return
-        line = self.leader.store.restore(old.version, self.leader.line_of(self.term))
+        lineage = self.leader.store.restore(old.version, self.leader.lineage_of(self.term))
         assert contents(self.leader) == known[1]
         all_of_it(self.leader)
-        self.kept[str(line.version)] = line, contents(self.leader)
+        self.kept[str(lineage.version)] = lineage, contents(self.leader)
 
 
 def all_of_it(member: Member) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import (
-    CommandFinished,
+    ActionFinished,
     ControlleeChanged,
     Event,
     Reloaded,
@@ -117,11 +117,11 @@ class StandInSupervisor:
         self._hear(ControlleeChanged(effect.term, ControlleeState.STOPPED, because=effect.because))
 
     @property
-    def errands(self) -> "StandInSupervisor":
+    def actions(self) -> "StandInSupervisor":
         return self
 
     def run(self, effect: Run) -> None:
-        self._hear(CommandFinished(effect.id, Outcome.DONE))
+        self._hear(ActionFinished(effect.id, Outcome.DONE))
 
     def cancel(self, effect: Cancel) -> None:
         """It has run already."""

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.core.election.lock import Claim, FindClaim, Lock, Read, Remember, Rename, Touch
+from hadelect.core.election.lock import FindClaim, Lock, LockState, Read, Remember, Rename, Touch
 from hadelect.core.events import Event, PeerRefused, Received
 from hadelect.core.frozen import replace
 from hadelect.core.messages import DeathProof, Resign, Vote, VoteRequest
@@ -52,14 +52,14 @@ def finds_lock(files):
     return False
 
 
-def held(before: Claim, holder: Name) -> Claim:
+def held(before: LockState, holder: Name) -> LockState:
     return replace(before, number=before.number + 1, holder=holder, term=Term(64))
 
 
 def test_members_share_one_lock_and_one_of_them_gets_it(member: Callable[[str], LockFiles]) -> None:
     one, other = member("one"), member("other")
     free = one.carry_out(FindClaim())
-    assert free == other.carry_out(FindClaim()) == Claim(1, lock=free.lock)
+    assert free == other.carry_out(FindClaim()) == LockState(1, lock=free.lock)
     assert one.carry_out(Rename(free, held(free, B)))
     assert not other.carry_out(Rename(free, held(free, A)))
     assert other.carry_out(FindClaim()) == held(free, B)
@@ -105,7 +105,7 @@ def test_a_stored_lock_opens(member, tmp_path, sample):
     shutil.copytree(SAMPLES / sample, tmp_path / "had.lock.d")
     files = member("one")
     claim = files.carry_out(FindClaim())
-    assert claim == Claim(17, A, Term(64), Millis(3000), CONFIG.id, "id-74e47cd567478b2f")
+    assert claim == LockState(17, A, Term(64), Millis(3000), CONFIG.id, "id-74e47cd567478b2f")
     assert files.carry_out(Read(claim.config)) == CONFIG
 
 

@@ -268,7 +268,7 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
                 assert "cannot talk: no answer" in refused.text
             monkeypatch.setattr(control, "RESTART_SECONDS", DEADLINE)
             answer = asyncio.ensure_future(stub.Handover(request))
-            await until(lambda: driver._wishes)
+            await until(lambda: driver._waiters)
             driver.hear(ReplicaChanged(copy))
             assert (await answer).ok
 

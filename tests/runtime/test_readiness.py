@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from hadelect.config.model import Address, ErrandSpec
+from hadelect.config.model import ActionSpec, Address
 from hadelect.runtime import readiness
 from hadelect.runtime.readiness import UNKNOWN, keep_asking, why_not
 
@@ -22,7 +22,7 @@ def member(*argv, ready=None):
 
 
 def asks(line, timeout=60.0):
-    return member(ready=ErrandSpec("TOY_READY", ("/bin/sh", "-c", line), timeout))
+    return member(ready=ActionSpec("TOY_READY", ("/bin/sh", "-c", line), timeout))
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
 
 
 def test_a_command_that_cannot_be_run_is_named(monkeypatch):
-    broken = member(ready=ErrandSpec("TOY_READY", ("/nonexistent",), 1.0))
+    broken = member(ready=ActionSpec("TOY_READY", ("/nonexistent",), 1.0))
     monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)
     said = asyncio.run(told(broken, SimpleNamespace(leading=None, leader=LEADER), 2))
     assert "cannot be asked" in said[1]

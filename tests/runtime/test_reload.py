@@ -15,10 +15,10 @@ import pytest
 
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
-from hadelect.config.model import CheckSpec, Config, ErrandSpec, LogSpec
+from hadelect.config.model import ActionSpec, CheckSpec, Config, LogSpec
 from hadelect.config.schema import VARIABLES
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import CommandKind, Role
+from hadelect.core.vocabulary import ActionKind, Role
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import reload as reload_module
@@ -228,14 +228,14 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, written) as (running,):
         await led([running])
         before, patience = facts(running), running.member._command_timeout()
-        hook = ErrandSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
-        probe = ErrandSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
-        errands = (("HAD_PRE_STOP", hook), ("CHECK", probe))
+        hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
+        probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
+        actions = (("HAD_PRE_STOP", hook), ("CHECK", probe))
         texts = {"HAD_PRE_STOP": "/bin/true", "HAD_HOOK_TIMEOUT": "20",
                  "NEGOTIATOR_CHECK": "/bin/true", "NEGOTIATOR_CHECK_INTERVAL": "0.2",
                  "NEGOTIATOR_STATUS_INTERVAL": "9"}  # fmt: skip
         running.file = lambda: replace(
-            written(running.config, **texts), errands=errands, check=CheckSpec(0.2, 5)
+            written(running.config, **texts), actions=actions, check=CheckSpec(0.2, 5)
         )
         reply = await asked(running)
         assert {v.name: v.outcome for v in reply.variables} == {
@@ -243,12 +243,12 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
             "NEGOTIATOR_STATUS_INTERVAL": "needs a restart",
         }
         rules = running.member.driver.rules
-        assert (rules.errands, rules.check_failures) == (
-            (CommandKind.PRE_STOP, CommandKind.CHECK),
+        assert (rules.actions, rules.check_failures) == (
+            (ActionKind.PRE_STOP, ActionKind.CHECK),
             5,
         )
         assert running.supervisor.adjusted is not None
-        assert running.supervisor.adjusted.errands == errands
+        assert running.supervisor.adjusted.actions == actions
         assert running.member._command_timeout() == patience + 3 * 20.0
         await until(lambda: running.member.driver.state.check.passed)
         own = status_dict(running.member.status())["members"][0]["controllee"]

@@ -11,14 +11,14 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from hadelect.core.effects import Cancel, Run
-from hadelect.core.events import CommandFinished, Event, Received, ReplicaChanged, ReplicationLogged
+from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Hello
 from hadelect.core.replication.versions import UNREPLICATED, Replica, Version
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.state import State
-from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Outcome, Role, Term
+from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Outcome, Role, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime import replication_client
 from hadelect.runtime.replication_client import ClientDeps, ReplicationClient, put_leader_update
@@ -28,8 +28,8 @@ from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 RULES = replace(rules_of(), replicates=True)
 DIGEST = "ab" * 32
 HELD = pb.Replica(version=pb.Version(term=64, sequence=5, digest=DIGEST), ready=True)
-PREPARE = Run(7, CommandKind.PREPARE_STATE, Term(64), Cause.SILENCE, None, A)
-FLUSH = Run(8, CommandKind.FLUSH_STATE, Term(64), Cause.HANDOVER, A, B)
+PREPARE = Run(7, ActionKind.PREPARE_STATE, Term(64), Cause.SILENCE, None, A)
+FLUSH = Run(8, ActionKind.FLUSH_STATE, Term(64), Cause.HANDOVER, A, B)
 
 
 def as_bytes(said: Any) -> bytes:
@@ -101,8 +101,8 @@ class Side:
         async with asyncio.timeout(10):
             return await self.events.get()
 
-    async def ran(self) -> CommandFinished:
-        while not isinstance(event := await self.next(), CommandFinished):
+    async def ran(self) -> ActionFinished:
+        while not isinstance(event := await self.next(), ActionFinished):
             pass
         return event
 
@@ -149,7 +149,7 @@ async def test_what_the_daemon_says_of_the_copy_is_an_event(tmp_path: Path) -> N
         (pb.ToHad(failed=pb.Failed(id=7, because="no room")), (Outcome.FAILED, "no room")),
     ],
 )
-async def test_an_errand_ends_as_the_daemon_says(
+async def test_an_action_ends_as_the_daemon_says(
     tmp_path: Path, answer: pb.ToHad, outcome: tuple[Outcome, str]
 ) -> None:
     """It is told of the leadership before it is asked."""
@@ -163,7 +163,7 @@ async def test_an_errand_ends_as_the_daemon_says(
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
-        assert await side.ran() == CommandFinished(7, *outcome)
+        assert await side.ran() == ActionFinished(7, *outcome)
 
 
 async def test_a_change_of_leader_is_told_once(tmp_path: Path) -> None:
@@ -218,7 +218,7 @@ async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> Non
         assert (await side.ran()).outcome is Outcome.DONE
 
 
-async def test_without_a_daemon_an_errand_ends_unknown(
+async def test_without_a_daemon_an_action_ends_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a while: it may be on its way."""
@@ -291,7 +291,7 @@ async def test_a_daemon_that_does_not_compare_holds_no_stop_up(tmp_path: Path, m
     """That of 0.2.0 does not know the request."""
     monkeypatch.setattr("hadelect.runtime.replication_client.COMPARE_SECONDS", 0.1)
     async with both(tmp_path) as (side, _):
-        side.client.run(Run(9, CommandKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
+        side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
         ran = await side.ran()
         assert (ran.id, ran.outcome) == (9, Outcome.UNKNOWN)
 

@@ -13,8 +13,8 @@ import pytest
 from hadelect.config.load import load
 from hadelect.runtime.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
+from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity, certificates_in, is_of_client, names_of
-from hadelect.setup.parcel import Parcel, Purpose, read_parcel
 from hadelect.setup.pool import settings_in
 from tests.setup.conftest import (
     MEMBERS,
@@ -51,7 +51,7 @@ def test_renew_renews_members_witnesses_and_clients(first: Machine):
 @pytest.mark.parametrize(("options", "sizes"), [((), (3, 1)), (("--witness",), (2, 2))])
 def test_a_newcomers_file_names_it(first: Machine, options, sizes):
     first.certs("issue", "fd77::4", *options)
-    settings = settings_in(read_parcel(first.etc / "carry/fd77__4.json").conf, first.conf)
+    settings = settings_in(read_carried_file(first.etc / "carry/fd77__4.json").conf, first.conf)
     pool = Pool.of(settings)
     assert (len(pool.members), len(pool.witnesses)) == sizes
     assert len(settings.members("REPLICATION_LIST")) == sizes[0]
@@ -118,7 +118,7 @@ def test_the_authoritys_key_beside_its_certificate_stays_here(first: Machine):
     before = both.read_bytes()
     first.certs("renew", "--ca-key", both)
     assert both.read_bytes() == before
-    assert b"PRIVATE" not in read_parcel(first.etc / "carry/10.77.0.2.json").identity.ca
+    assert b"PRIVATE" not in read_carried_file(first.etc / "carry/10.77.0.2.json").identity.ca
 
 
 def test_renew_never_replaces_the_authoritys_key(first: Machine):
@@ -158,16 +158,16 @@ def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
     shutil.rmtree(first.etc / "carry")
     assert "is in no list" in first.certs("renew").stdout
     assert min(days_left(first).values()) > 1000
-    parcels = [read_parcel(path) for path in first.etc.glob("carry/*")]
+    parcels = [read_carried_file(path) for path in first.etc.glob("carry/*")]
     assert len(parcels) == 3
     assert not any(is_of_client(certificates_in(one.identity.cert)[0]) for one in parcels)
 
 
 def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
     first.certs("issue", "10.77.0.4", "--witness")
-    before = read_parcel(first.etc / "carry/10.77.0.4.json")
+    before = read_carried_file(first.etc / "carry/10.77.0.4.json")
     first.certs("renew")
-    after = read_parcel(first.etc / "carry/10.77.0.4.json")
+    after = read_carried_file(first.etc / "carry/10.77.0.4.json")
     assert after.identity != before.identity
     assert replace(after, identity=before.identity) == before
 
@@ -178,7 +178,7 @@ def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machi
     first.certs("issue", "10.77.0.2")
     first.conf.write_text(text.replace("10.77.0.2", "10.77.0.5"))
     first.certs("renew")
-    cert = certificates_in(read_parcel(first.etc / "carry/10.77.0.2.json").identity.cert)[0]
+    cert = certificates_in(read_carried_file(first.etc / "carry/10.77.0.2.json").identity.cert)[0]
     assert names_of(cert) == ["10.77.0.2", "10.88.0.2"]
 
 
@@ -204,7 +204,7 @@ def install(machine: Machine, identity: Identity, code: int = 0) -> str:
     """A refusal changes nothing, and names the file."""
     file = machine.root.with_name("carried.json")
     host = names_of(certificates_in(identity.cert)[0])[0]
-    file.write_bytes(Parcel(host, Purpose.MEMBER, "", identity).packed())
+    file.write_bytes(CarriedFile(host, Purpose.MEMBER, "", identity).packed())
     before, result = machine.files(), machine.certs("install", file, code=code)
     if code:
         assert machine.files() == before

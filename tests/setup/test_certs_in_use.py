@@ -12,8 +12,8 @@ from hadelect.cli import census
 from hadelect.config.errors import ConfigError
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.setup import in_use
+from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import certificates_in, names_of
-from hadelect.setup.parcel import read_parcel
 from tests.certificates import certify
 from tests.setup.conftest import MEMBERS, PROGRAM, Machine
 from tests.setup.test_running import Head, head  # noqa: F401 - It is a fixture.
@@ -56,7 +56,7 @@ async def test_the_member_is_asked_and_not_its_files(member: Head):
     row = (await rows(member, code=1))[member.me.name]
     assert (row["state"], row["days_left"]) == ("not_installed", 4)
     file = member.machine.etc / "carry/127.0.0.1.json"
-    identity = read_parcel(file).identity
+    identity = read_carried_file(file).identity
     member.config.tls.cert.write_bytes(identity.cert)
     member.config.tls.key.write_bytes(identity.key)
     assert (await rows(member, code=1))[member.me.name]["state"] == "not_loaded"
@@ -118,7 +118,9 @@ def test_renew_knows_the_agreed_list(machine: Machine, reply: StatusReply):
     reply.agreed.now.members.extend(["127.0.0.1:51450", "10.77.0.4:51450"])
     reply.agreed.now.witnesses.append("[fd77::5]:51450")
     assert "is in no list" not in machine.certs("renew").stdout
-    carried = (read_parcel(path).identity.cert for path in sorted(machine.etc.glob("carry/*")))
+    carried = (
+        read_carried_file(path).identity.cert for path in sorted(machine.etc.glob("carry/*"))
+    )
     names = [names_of(certificates_in(cert)[0]) for cert in carried]
     assert names == [["10.77.0.2"], ["10.77.0.4"], ["fd77::5"]]
     assert "is a member" in machine.certs("issue", "10.77.0.4", "--client", code=1).stderr

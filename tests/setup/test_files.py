@@ -14,9 +14,9 @@ import pytest
 from hadelect.config.load import load
 from hadelect.runtime.net.tls import read_and_try
 from hadelect.schedulers.recipe import SetupError
+from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import SECRET, SWITCH, File, content_of, finish_writing, write_all
-from hadelect.setup.parcel import read_parcel
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
 from tests.setup.disk import Disk, Killed
 
@@ -286,7 +286,7 @@ def test_a_first_init_that_was_killed_can_be_repeated(machine: Machine, tmp_path
         with Disk().in_use():
             again.init(*POOL)
         assert has_working_files(again)
-        carried = read_parcel(again.etc / "carry/10.77.0.2.json")
+        carried = read_carried_file(again.etc / "carry/10.77.0.2.json")
         assert carried.identity.ca == (again.etc / "tls/ca.pem").read_bytes()
         assert not any(path.is_symlink() or path.name[0] == "." for path in again.root.rglob("*"))
 

@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.config.load import load
 from hadelect.setup import conf, installation, layout
-from hadelect.setup.parcel import read_parcel
+from hadelect.setup.carried_file import read_carried_file
 from hadelect.supervisor import netlink
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
 
@@ -62,7 +62,7 @@ def test_keys_are_secret_and_the_authoritys_stays_here(machine: Machine):
     assert sorted(keys) == [machine.etc / "tls/ca-key.pem", machine.etc / "tls/key.pem"]
     assert {stat.S_IMODE(path.stat().st_mode) for path in (*keys, *parcels)} == {0o600}
     authority = (machine.etc / "tls/ca-key.pem").read_text().splitlines()[2]
-    assert not any(authority in repr(read_parcel(path)) for path in parcels)
+    assert not any(authority in repr(read_carried_file(path)) for path in parcels)
 
 
 def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: Machine):
@@ -89,7 +89,7 @@ def test_only_force_replaces(machine: Machine):
     assert machine.files() == before
     machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force")
     assert machine.files()[authority] == before[authority]
-    assert read_parcel(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
+    assert read_carried_file(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
 
 
 def test_the_authority_is_never_replaced(machine: Machine):
@@ -244,7 +244,7 @@ def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_
 
 
 def test_a_damaged_one_changes_nothing(machine: Machine, parcel: Path):
-    """test_parcel.py has the kinds of damage."""
+    """test_carried_file.py has the kinds of damage."""
     parcel.write_text(parcel.read_text()[:-200])
     before = machine.files()
     assert f"{parcel} is damaged" in machine.init("--from", parcel, "--force", code=1).stderr
@@ -267,7 +267,7 @@ def test_that_of_a_client_does_not_replace_a_members_key(machine: Machine):
 
 
 def test_an_expired_one_does_not_replace_a_members_key(machine: Machine, parcel: Path):
-    parcel.write_bytes(replace(read_parcel(parcel), identity=expired(machine)).packed())
+    parcel.write_bytes(replace(read_carried_file(parcel), identity=expired(machine)).packed())
     before = machine.files()
     assert "clock says" in machine.init("--from", parcel, "--force", code=1).stderr
     assert machine.files() == before

@@ -24,7 +24,7 @@ def share(tmp_path: Path) -> Iterator[Path]:
 
 
 def may_start(machine: Machine) -> bool:
-    hook = dict(load(machine.conf).errands)["HAD_PRE_START"]
+    hook = dict(load(machine.conf).actions)["HAD_PRE_START"]
     return subprocess.run(hook.argv, check=False).returncode == 0
 
 

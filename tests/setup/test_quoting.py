@@ -103,7 +103,7 @@ def test_a_command_that_no_unit_can_name(machine: Machine, monkeypatch, char: st
 def test_a_shell_reads_the_commands_that_carry_a_file(tmp_path: Path, host: str, target: str):
     """In place of scp and ssh, functions print their arguments."""
     layout = Layout(tmp_path / "a b;'\"\\$HOME%*" / "hadelect.conf")
-    file = layout.parcel_of(host)
+    file = layout.carried_file_of(host)
     file.parent.mkdir(parents=True)
     file.touch()
     (file.parent / "f:").touch()  # [fd77::4]: would match this name.

@@ -98,7 +98,7 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path)
 def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     machine.init("--scheduler", "slurm", *ADDRESS)
     config = load(machine.conf)
-    assert (config.scheduler, config.errands) == ("slurm", ())
+    assert (config.scheduler, config.actions) == ("slurm", ())
     assert config.check == CheckSpec(interval=40, failures=3, timeout=40)
     assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5, True)
 
@@ -117,7 +117,7 @@ def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machin
     (home / "server_name").write_text("127.0.0.1:15011\n")
     printed = commands(machine.report("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2"))
     config = load(machine.conf)
-    assert (config.scheduler, config.errands) == ("torque", ())
+    assert (config.scheduler, config.actions) == ("torque", ())
     assert config.controllee.argv[0] == str(home / "pbs_server")
     assert f"echo 127.0.0.1:15011,10.77.0.2:15011 > {home}/server_name" in printed
     assert not [command for command in printed if command.startswith("qmgr")]

@@ -24,8 +24,8 @@ the kill.
 from typing import TYPE_CHECKING
 
 from hadelect.core.scheduler.lifecycle import FENCE_LONGEST_MS
-from hadelect.core.vocabulary import LONGEST_LEASE_MS, CommandKind, Rules, promise_length
-from tests.simulator.errands import TIME_LIMIT_MS
+from hadelect.core.vocabulary import LONGEST_LEASE_MS, ActionKind, Rules, promise_length
+from tests.simulator.actions import TIME_LIMIT_MS
 from tests.simulator.faults import Faults
 from tests.simulator.replication import rules_of
 
@@ -45,7 +45,7 @@ def bound_ms(rules: Rules, faults: Faults) -> int:
     leases = 3 * promise_length(rules.lease_ms)
     turns = voters * rules.stagger_ms
     rounds = (voters + 2) * rules.round_ms
-    rest = 2 * rules.heartbeat_ms + rules.preempt_delay_ms + errands_ms(rules)
+    rest = 2 * rules.heartbeat_ms + rules.preempt_delay_ms + actions_ms(rules)
     return starts + leases + turns + rounds + rest + (STATE_MS if rules.replicates else 0)
 
 
@@ -57,13 +57,13 @@ def converge_ms(pool: "Pool") -> int:
     return rules.silent_ms + 3 * rules.retry_longest_ms + 10_000 + rules.interval_ms
 
 
-def errands_ms(rules: Rules) -> int:
+def actions_ms(rules: Rules) -> int:
     """Hooks that hang may stand before ours; a fence command that failed is tried again later."""
-    if not rules.errands:
+    if not rules.actions:
         return 0
     # A tree that hung may be in the middle of its end: 10 s to SIGKILL.
     return (
-        10_000 + 3 * TIME_LIMIT_MS + (FENCE_LONGEST_MS if CommandKind.FENCE in rules.errands else 0)
+        10_000 + 3 * TIME_LIMIT_MS + (FENCE_LONGEST_MS if ActionKind.FENCE in rules.actions else 0)
     )
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.events import ChangePool, Drain, Handover, HoldPool, Restart, Retry, Shutdown
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Arbitration, CommandKind, Hold, Name
+from hadelect.core.vocabulary import ActionKind, Arbitration, Hold, Name
 from tests.simulator.drawing import TIGHT_MS, TIMINGS, timed
 from tests.simulator.faults import EVENTS
 from tests.simulator.machine import Machine
@@ -350,7 +350,7 @@ class Chaos:
         at = self.world.now
         for name in names:
             machine = self.world.machines[name]
-            if machine.rules.errands and self.dice.random() < 0.5:
+            if machine.rules.actions and self.dice.random() < 0.5:
                 self.world.at(at, self._other_commands, machine)
             else:
                 self.world.at(at, lambda m: m.reload(timed(m.rules, timing), because), machine)
@@ -358,11 +358,11 @@ class Chaos:
 
     def _other_commands(self, machine: Machine) -> None:
         """Hooks and the probe come and go; the fence command stays, the bounds know of it."""
-        kept = machine.rules.errands
-        fixed = (CommandKind.FENCE, CommandKind.COMPARE_STATE)
-        drawn = [e for e in CommandKind if e not in fixed and self.dice.random() < 0.5]
-        errands = tuple(
-            e for e in CommandKind if e in drawn or (e is CommandKind.FENCE and e in kept)
+        kept = machine.rules.actions
+        fixed = (ActionKind.FENCE, ActionKind.COMPARE_STATE)
+        drawn = [e for e in ActionKind if e not in fixed and self.dice.random() < 0.5]
+        actions = tuple(
+            e for e in ActionKind if e in drawn or (e is ActionKind.FENCE and e in kept)
         )
-        names = ", ".join(errand.value for errand in errands)
-        machine.reload(replace(machine.rules, errands=errands), f"commands {names or 'none'}")
+        names = ", ".join(action.value for action in actions)
+        machine.reload(replace(machine.rules, actions=actions), f"commands {names or 'none'}")

@@ -1,7 +1,7 @@
 """What a trace may configure anew while its pool lives: one member's rules, by name and value."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Arbitration, CommandKind, Millis, Name, Rules
+from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Name, Rules
 
 UNITS = {"ms": 1, "s": 1000, "h": 3_600_000}
 
@@ -33,8 +33,8 @@ def configured(rules: Rules, name: str, value: str) -> Rules:
         case "margin":
             return replace(rules, margin_ms=Millis(millis(value)))
         case "errands":
-            errands = tuple(CommandKind(word) for word in value.split(",") if word)
-            return replace(rules, errands=errands)
+            actions = tuple(ActionKind(word) for word in value.split(",") if word)
+            return replace(rules, actions=actions)
         case "primary":
             return replace(rules, use_primary=value == "yes")
     raise UnknownCommand(f"configure {name}")

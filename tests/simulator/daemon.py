@@ -48,7 +48,7 @@ from hadelect.core.vocabulary import (
     LOCK,
     OF_STATE,
     PLANNED,
-    CommandKind,
+    ActionKind,
     ControlleeState,
     Millis,
     Name,
@@ -337,8 +337,8 @@ class Daemon(Sleeper):
         self._init = self.supervisor.init
         self.machine.replication.start_asked(self, effect.term)
         self._expect_answer(effect.deadline)
-        demands = CommandKind.PRE_START in self.rules.errands
-        self._command(lambda: self.supervisor.errands.demand(demands))
+        demands = ActionKind.PRE_START in self.rules.actions
+        self._command(lambda: self.supervisor.actions.demand(demands))
         self._command(lambda: self.supervisor.start(effect.term, effect.deadline))
 
     def extend(self, effect: Extend) -> None:
@@ -362,17 +362,17 @@ class Daemon(Sleeper):
         self.world.say(self.name, f"ends NEGOTIATOR of term {effect.term}: {effect.because}")
         self._command(lambda: self.supervisor.end_tree(effect.term))
 
-    def run_errand(self, effect: Run) -> None:
-        if effect.errand in OF_STATE:
+    def run_action(self, effect: Run) -> None:
+        if effect.action in OF_STATE:
             self.machine.replication.run(self, effect)
-        elif effect.errand in self.rules.errands:
-            self._command(lambda: self.supervisor.errands.run(self, effect))
+        elif effect.action in self.rules.actions:
+            self._command(lambda: self.supervisor.actions.run(self, effect))
         else:
-            self._command(lambda: self.supervisor.errands.nothing_to_do(self, effect))
+            self._command(lambda: self.supervisor.actions.nothing_to_do(self, effect))
 
     def cancel(self, effect: Cancel) -> None:
         self.machine.replication.cancel(effect.id)
-        self._command(lambda: self.supervisor.errands.cancel(self, effect.id))
+        self._command(lambda: self.supervisor.actions.cancel(self, effect.id))
 
     def emit(self, effect: Emit) -> None:
         if effect.cause is not None:

@@ -6,8 +6,8 @@ from typing import Any
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import (
     OF_STATE,
+    ActionKind,
     Arbitration,
-    CommandKind,
     Millis,
     Rules,
     with_short_waits,
@@ -168,21 +168,21 @@ def draw_harmless(dice: Random, lease_ms: int) -> Faults:
     return replace(faults, **weights)
 
 
-def with_errands(
+def with_actions(
     dice: Random, rules: tuple[Rules, ...], faults: Faults, *, kindly: bool
 ) -> tuple[tuple[Rules, ...], Faults]:
     """In one pool of three the administrator has named commands: all of them, or some."""
     if dice.random() < 0.67:
         return rules, faults
     some = dice.random() < 0.5
-    commands = (errand for errand in CommandKind if errand not in OF_STATE)
-    errands = tuple(errand for errand in commands if not some or dice.random() < 0.5)
-    faults = replace(faults, errand_ms=(1, dice.choice((5, 50) if kindly else (5, 50, 1500))))
+    commands = (action for action in ActionKind if action not in OF_STATE)
+    actions = tuple(action for action in commands if not some or dice.random() < 0.5)
+    faults = replace(faults, action_ms=(1, dice.choice((5, 50) if kindly else (5, 50, 1500))))
     if not kindly:
         fail, hang = dice.choice((0.0, 0.0, 0.1)), dice.choice((0.0, 0.0, 0.1))
-        faults = replace(faults, errand_fail=fail, errand_hang=hang)
+        faults = replace(faults, action_fail=fail, action_hang=hang)
     changes: dict[str, Any] = {
-        "errands": errands,
+        "actions": actions,
         "check_interval_ms": Millis(dice.choice((500, 3000))),
         "start_grace_ms": Millis(dice.choice((0, 3000))),
     }

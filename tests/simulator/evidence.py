@@ -71,8 +71,8 @@ class Evidence:
             self._contact(had, sender).voted_at = self._world.now
 
     def advertised(self, daemon: "ReplicationDaemon", advert: Advert) -> None:
-        if advert.line is not None:
-            self._advertised[daemon.name] = (daemon, advert.line.version.digest)
+        if advert.lineage is not None:
+            self._advertised[daemon.name] = (daemon, advert.lineage.version.digest)
 
     def leads(self, had: "Daemon", leadership: Leadership) -> None:
         """Note that this HAD asks for the start of a scheduler."""

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 from hadelect.core.election.lock import (
     MARKS,
     Answers,
-    Claim,
     FindClaim,
     Lock,
+    LockState,
     Read,
     Remember,
     Rename,
@@ -48,10 +48,10 @@ class Mount(Enum):
 class FileServer:
     def __init__(self, world: "World", lock: str = "shared") -> None:
         self._world = world
-        self.claim = Claim(1, lock=lock)
+        self.claim = LockState(1, lock=lock)
         self._mounts: dict[Name, Mount] = {}
         self._own_locks: dict[Name, FileServer] = {}
-        self._before: list[tuple[int, Claim]] = []  # Until when which name was there.
+        self._before: list[tuple[int, LockState]] = []  # Until when which name was there.
         self._configs: dict[ConfigId, PoolConfig] = {}
         self._known: dict[Name, int] = {}  # A machine never sees an older name than it saw before.
         self._back_at: dict[Name, int] = {}  # When it answers this machine again.

@@ -37,10 +37,10 @@ class Liar:
     def _lies(self, effect: Any) -> Any:
         if isinstance(effect, Persist):
             return replace(effect, then=tuple(self._lies(send) for send in effect.then))
-        if not isinstance(effect, Send) or not hasattr(effect.message, "standing"):
+        if not isinstance(effect, Send) or not hasattr(effect.message, "peer_state"):
             return effect
         said: Any = effect.message
-        return Send(effect.to, replace(said, standing=self.lie(said.standing)))
+        return Send(effect.to, replace(said, peer_state=self.lie(said.peer_state)))
 
 
 def legible(rules: Rules, received: Received) -> bool:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdown
 from hadelect.core.scheduler.start_gate import last_led
 from hadelect.core.texts.sentences import asked
-from hadelect.core.vocabulary import CommandKind, Role, Rules
+from hadelect.core.vocabulary import ActionKind, Role, Rules
 from tests.simulator.beside import Replication
 from tests.simulator.clock import BootClock
 from tests.simulator.disk import Disk
@@ -45,7 +45,7 @@ class Machine:
         self.trees: list[Init] = []
         self.stuck_until = 0  # A SIGKILL before then takes effect only then.
         self.exec_failures = 0  # So many of the next starts fail.
-        self.habits: dict[CommandKind, str] = {}  # fails, hangs, unknown.
+        self.habits: dict[ActionKind, str] = {}  # fails, hangs, unknown.
         self.treeless = False  # No init can be raised any more: its record cannot be written.
         self.slow_quits = 0  # So many of the next graceful stops are ignored by the scheduler.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.

@@ -39,7 +39,7 @@ class RefereeOfCopies:
         self._dropped_at = -1
 
     def taken(self, name: Name, kept: "Kept") -> None:
-        version = kept.line.version
+        version = kept.lineage.version
         digest, at = self._taken.get(version.place, (version.digest, 0))
         if digest != version.digest:
             if self._history.wiped_at.get(name, -1) < at:
@@ -57,11 +57,11 @@ class RefereeOfCopies:
 
     def check_repaired(self, name: Name, new: "Kept") -> None:
         """Judge a version that the member takes of its own files."""
-        store, last = self._pool.stores[name], new.line.last_break
+        store, last = self._pool.stores[name], new.lineage.last_break
         could_repair = store.held is not None and store.is_whole(store.content)
         is_image = new.content in self._contents.crash_images and new.content != store.content
         if could_repair and is_image and not (last and last.cause in ON_PURPOSE):
-            self._world.referees.broken(f"{name} takes a crash image as {new.line.version}")
+            self._world.referees.broken(f"{name} takes a crash image as {new.lineage.version}")
 
     def live_replaced(self, name: Name, old: Content) -> None:
         store = self._pool.stores[name]

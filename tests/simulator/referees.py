@@ -23,7 +23,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING, NoReturn
 
 from hadelect.core.effects import Record
-from hadelect.core.election.lock import Claim
+from hadelect.core.election.lock import LockState
 from hadelect.core.membership.pool_config import id_of, in_words, with_config
 from hadelect.core.messages import DeathProof
 from hadelect.core.state import State
@@ -216,10 +216,10 @@ class Referees:
             first = self._led[state.term][0]
             self._won_by[state.term] = daemon.rules
             # Mode none: the other side of a split may remove a leader, and give its seat away.
-            is_known = self.majority or daemon.rules.seat(first) == state.term % TERM_STRIDE
+            is_known = self.majority or daemon.rules.term_offset(first) == state.term % TERM_STRIDE
             if first != daemon.name and is_known:
                 self.broken(f"term {state.term} is led by {first} and {daemon.name}")
-            if state.term % TERM_STRIDE != daemon.rules.seat(daemon.name):
+            if state.term % TERM_STRIDE != daemon.rules.term_offset(daemon.name):
                 self.broken(f"term {state.term} is not one of {daemon.name}'s")
         elif before.role is Role.LEADER:
             self._unmoved(f"{daemon.name} leaves term {before.term}")
@@ -242,7 +242,7 @@ class Referees:
         if votes[name] != record.vote:
             self.broken(f"{name} votes for {votes[name]} and {record.vote} in term {record.term}")
 
-    def lock_renamed(self, claim: Claim) -> None:
+    def lock_renamed(self, claim: LockState) -> None:
         if claim.holder is not None:
             self._votes.setdefault(claim.term, {})[LOCK] = claim.holder
             self._voted_at.setdefault((claim.term, LOCK), self.world.now)

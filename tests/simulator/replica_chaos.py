@@ -175,7 +175,7 @@ class ReplicaChaos:
 
     def _restore(self, side: "Side", *, adopt: bool) -> None:
         catalog = side.store.catalog
-        sources: list[Version | str | None] = [kept.line.version for kept in catalog.versions]
+        sources: list[Version | str | None] = [kept.lineage.version for kept in catalog.versions]
         sources += [str(number) for number in range(len(catalog.asides))]
         if side.daemon is not None and (adopt or sources):
             source = None if adopt else self.dice.choice(sources)

@@ -13,15 +13,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished, Event, ReplicaChanged, ReplicationLogged
+from hadelect.core.events import ActionFinished, Event, ReplicaChanged, ReplicationLogged
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replication.effects import ErrandDone
+from hadelect.core.replication.effects import ActionDone
 from hadelect.core.replication.events import Event as ReplicationEvent
 from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Unwanted
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
-from hadelect.core.vocabulary import CommandKind, Name, Outcome
+from hadelect.core.vocabulary import ActionKind, Name, Outcome
 from tests.simulator.process import Pipe
 from tests.simulator.replica_faults import ReplicaFaults
 
@@ -46,7 +46,7 @@ class Daemons:
     """The members that the pool has agreed on."""
 
     members: tuple[Name, ...]
-    seats: tuple[int, ...]
+    term_offsets: tuple[int, ...]
 
 
 class ReplicaClient:
@@ -96,7 +96,7 @@ class ReplicaClient:
         beside.later(self._from_had.delay(), beside.greet, self._serial)
         self._tell(had)
         for run in self._asked.values():
-            if run.errand is not CommandKind.COMPARE_STATE:
+            if run.action is not ActionKind.COMPARE_STATE:
                 self._say(self._question(had, run))
 
     def had_gone(self, daemon: "Daemon") -> None:
@@ -174,7 +174,7 @@ class ReplicaClient:
             self._side.start_soon()
         if planned_stop.lacks_majority(had.rules, had.state):
             for run in self._asked.values():
-                if run.errand is CommandKind.COMPARE_STATE:
+                if run.action is ActionKind.COMPARE_STATE:
                     had.later(0, self._end, had, run.id, Outcome.UNKNOWN, "")
 
     def _dismiss(self, had: "Daemon", stand_in: "ReplicationDaemon") -> None:
@@ -188,7 +188,7 @@ class ReplicaClient:
 
     def _tell(self, had: "Daemon") -> None:
         members = had.rules.identity.members
-        daemons = Daemons(members, tuple([had.rules.seat(name) for name in members]))
+        daemons = Daemons(members, tuple([had.rules.term_offset(name) for name in members]))
         if daemons != self._daemons:
             self._daemons = daemons
             self._say(daemons)
@@ -199,7 +199,7 @@ class ReplicaClient:
 
     def run(self, had: "Daemon", run: Run) -> None:
         self._asked[run.id] = run
-        if run.errand is CommandKind.COMPARE_STATE:  # It only saves time: the policy is not asked.
+        if run.action is ActionKind.COMPARE_STATE:  # It only saves time: the policy is not asked.
             outcome = Outcome.DONE if self._answers else Outcome.UNKNOWN
             had.later(
                 COMPARE_MS if self._answers else SILENT_MS, self._end, had, run.id, outcome, ""
@@ -208,7 +208,7 @@ class ReplicaClient:
         if self._open:
             self._tell(had)
             self._say(self._question(had, run))
-        if run.errand is CommandKind.FLUSH_STATE:
+        if run.action is ActionKind.FLUSH_STATE:
             had.later(self._faults().flush_ms, self._too_late, had, run.id)
         had.later(SILENT_MS, self._look_again, had, run.id)
 
@@ -221,7 +221,7 @@ class ReplicaClient:
             self._say(Unwanted(number))
 
     def _question(self, had: "Daemon", run: Run) -> ReplicationEvent:
-        if run.errand is CommandKind.FLUSH_STATE:
+        if run.action is ActionKind.FLUSH_STATE:
             return Flush(run.id, run.term, run.new, planned_stop.patience_ms(had.rules, had.state))
         return prepare(had.rules, had.state, run)
 
@@ -247,16 +247,16 @@ class ReplicaClient:
     def _end(self, had: "Daemon", number: int, outcome: Outcome, because: str) -> None:
         if self._asked.pop(number, None) is not None:
             self._world.counters[f"errands of the state: {outcome.value}"] += 1
-            had.feed(CommandFinished(number, outcome, because))
+            had.feed(ActionFinished(number, outcome, because))
 
     # -- the daemon's side -----------------------------------------------------------------------
 
     def report(self, replica: Replica) -> None:
         self._to_hads_ear(ReplicaChanged(replica))
 
-    def errand_done(self, done: ErrandDone) -> None:
+    def action_done(self, done: ActionDone) -> None:
         outcome = Outcome.DONE if done.ok else Outcome.FAILED
-        self._to_hads_ear(CommandFinished(done.id, outcome, done.because))
+        self._to_hads_ear(ActionFinished(done.id, outcome, done.because))
 
     def told_people(self, because: str, *, warning: bool) -> None:
         self._to_hads_ear(ReplicationLogged(because, warning))
@@ -274,7 +274,7 @@ class ReplicaClient:
             case ReplicaChanged():
                 self._doubted = None
                 self._changed(had, word.replica)
-            case CommandFinished():
+            case ActionFinished():
                 self._end(had, word.id, word.outcome, word.because)
             case _:
                 had.feed(word)

@@ -12,9 +12,9 @@ lists all that they let pass.
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.replication.effects import Emit, ErrandDone, Fetch, Install, Matter, Restore
+from hadelect.core.replication.effects import ActionDone, Emit, Fetch, Install, Matter, Restore
 from hadelect.core.replication.versions import Replica
-from hadelect.core.vocabulary import PLANNED, CommandKind, Name, Term
+from hadelect.core.vocabulary import PLANNED, ActionKind, Name, Term
 from tests.simulator.contents import Content, Contents
 from tests.simulator.evidence import Evidence
 from tests.simulator.history import History, Leadership
@@ -75,7 +75,7 @@ class ReplicaReferees:
         if isinstance(work, Fetch):
             failed.append(work.source)
         elif isinstance(work, Install):
-            failed += [it for it, store in self.pool.stores.items() if store.held == work.line]
+            failed += [it for it, store in self.pool.stores.items() if store.held == work.lineage]
 
     # -- disks -----------------------------------------------------------------------------------
 
@@ -101,18 +101,18 @@ class ReplicaReferees:
 
     def asked(self, name: Name, run: Run) -> None:
         """Note a request of HAD to its replication daemon."""
-        if run.errand is CommandKind.PREPARE_STATE:
+        if run.action is ActionKind.PREPARE_STATE:
             self.starts.next[name].failed_sources.clear()
-        elif run.errand is CommandKind.FLUSH_STATE and run.cause in PLANNED:
+        elif run.action is ActionKind.FLUSH_STATE and run.cause in PLANNED:
             self.left_as_planned(name, run.term)
 
     def left_as_planned(self, name: Name, term: Term) -> None:
         leadership = self.history.leadership(name, term)
         leadership.ended_as_planned = leadership.has_run
 
-    def errand_done(self, daemon: "ReplicationDaemon", done: ErrandDone) -> None:
+    def action_done(self, daemon: "ReplicationDaemon", done: ActionDone) -> None:
         run = daemon.side.client.asked(done.id)
-        if run is not None and run.errand is CommandKind.FLUSH_STATE and done.ok:
+        if run is not None and run.action is ActionKind.FLUSH_STATE and done.ok:
             self.moves.flushed(daemon.name, run.new)
 
     # -- starts ----------------------------------------------------------------------------------

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 KEPT = 5
 NOTED_NOTHING = Note(None, UNKNOWN_MS)
 
-LineOf = Callable[[str, BreakCause | None], Lineage]
+LineageOf = Callable[[str, BreakCause | None], Lineage]
 Copies = tuple[Saved, ...]
 
 
@@ -41,7 +41,7 @@ class Trouble(Exception):
 
 @frozen_struct
 class Kept:
-    line: Lineage
+    lineage: Lineage
     content: Content
 
 
@@ -89,7 +89,7 @@ class ReplicaStore:
 
     @property
     def held(self) -> Lineage | None:
-        return self.catalog.held.line if self.catalog.held else None
+        return self.catalog.held.lineage if self.catalog.held else None
 
     @property
     def content(self) -> Content:
@@ -130,7 +130,7 @@ class ReplicaStore:
         return self.content if self.lacks_state else self.live
 
     def find(self, version: Version) -> Kept | None:
-        return next((one for one in self.catalog.versions if one.line.version == version), None)
+        return next((one for one in self.catalog.versions if one.lineage.version == version), None)
 
     def serves(self, version: Version) -> Kept:
         """Raises Trouble: it is not kept any more."""
@@ -141,19 +141,19 @@ class ReplicaStore:
 
     # -- a leader's ------------------------------------------------------------------------------
 
-    def mark(self, line_of: LineOf) -> Lineage:
+    def mark(self, lineage_of: LineageOf) -> Lineage:
         held = self.catalog.held
         if held is None:
             raise Trouble(Failure.GONE, "there is no version here that could be marked")
         if gone := self.look()[1]:
             raise Trouble(Failure.EMPTY, gone)
         self._check_room()
-        line = line_of(held.line.version.digest, None)
-        self._hold(Kept(line, held.content))
-        return line
+        lineage = lineage_of(held.lineage.version.digest, None)
+        self._hold(Kept(lineage, held.content))
+        return lineage
 
     def snapshot(
-        self, content: Content, line_of: LineOf, effect: effects.Snapshot
+        self, content: Content, lineage_of: LineageOf, effect: effects.Snapshot
     ) -> tuple[Lineage | None, Copies]:
         """Of what was live at an instant."""
         held, gap = self.catalog.held, effect.gap
@@ -172,13 +172,13 @@ class ReplicaStore:
         saved = self._save_held(gap and before_break(gap), unsaved=effect.unsaved)
         if gone:
             content = self._emptied_on_purpose(content)
-        line = line_of(digest_of(content), gap)
-        self._referees.held_replaced(self._machine.name, Kept(line, content))
+        lineage = lineage_of(digest_of(content), gap)
+        self._referees.held_replaced(self._machine.name, Kept(lineage, content))
         self._patch(content)
         self.obvious = self.obvious if self.live != content else None
         self.catalog.directory = self.directory
-        self._hold(Kept(line, content))
-        return line, saved
+        self._hold(Kept(lineage, content))
+        return lineage, saved
 
     def _refilled(self, image: Content) -> Content:
         """The emptied files are those of the held version again; newer ones stay empty."""
@@ -204,8 +204,8 @@ class ReplicaStore:
 
     def receive(self, kept: Kept) -> None:
         held = self.held
-        if held not in {None, kept.line} and not newer(kept.line.version, held.version):
-            words = f"version {kept.line.version} is not newer than {held.version}"
+        if held not in {None, kept.lineage} and not newer(kept.lineage.version, held.version):
+            words = f"version {kept.lineage.version} is not newer than {held.version}"
             raise Trouble(Failure.PEER, words)
         self._check_room()
         self._patch(kept.content)
@@ -216,24 +216,24 @@ class ReplicaStore:
         """Raises Trouble."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
-        line, held, received = effect.line, self.catalog.held, self.catalog.received
-        if received is not None and received.line == line:
+        lineage, held, received = effect.lineage, self.catalog.held, self.catalog.received
+        if received is not None and received.lineage == lineage:
             wanted = received
-        elif held is not None and held.line == line:
+        elif held is not None and held.lineage == lineage:
             wanted = held
-            self.serves(line.version)
+            self.serves(lineage.version)
         else:
-            raise Trouble(Failure.GONE, f"version {line.version} was not received")
+            raise Trouble(Failure.GONE, f"version {lineage.version} was not received")
         self._check_room()
         saved = self._save_held(effect.save_held, unsaved=effect.unsaved)
-        held_stays = bool(saved) or continues(line, self.held)
+        held_stays = bool(saved) or continues(lineage, self.held)
         stay = (wanted.content, self.content if held_stays else NOTHING)
         if not any(self._contents.contains(content, self.live) for content in stay):
             saved = self._save(self.live, effect.save_live, unsaved=effect.unsaved) + saved
         self._switch(wanted)
         return saved
 
-    def restore(self, effect: effects.Restore, line_of: LineOf) -> tuple[Lineage, Copies]:
+    def restore(self, effect: effects.Restore, lineage_of: LineageOf) -> tuple[Lineage, Copies]:
         """That content again, as a newer one: an operator wants it so."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
@@ -250,12 +250,12 @@ class ReplicaStore:
             saved = self._save(self.live, how, unsaved=effect.unsaved)
         if self.content != content:
             saved += self._save_held(how, unsaved=effect.unsaved)
-        kept = Kept(line_of(digest_of(content), effect.cause), content)
+        kept = Kept(lineage_of(digest_of(content), effect.cause), content)
         self._switch(kept)
         self._patch(content)
         self._keep(kept)
         self._referees.restored(self._machine.name, kept)
-        return kept.line, saved
+        return kept.lineage, saved
 
     def _save_held(self, how: Save | None, *, unsaved: bool) -> Copies:
         """Nothing can be saved of a version that this disk has lost."""
@@ -296,7 +296,7 @@ class ReplicaStore:
         self.shadow = content
 
     def _keep(self, kept: Kept) -> None:
-        versions = [one for one in self.catalog.versions if one.line != kept.line]
+        versions = [one for one in self.catalog.versions if one.lineage != kept.lineage]
         self.catalog.versions = [*versions, kept][-KEPT:]
 
     def _check_room(self) -> None:

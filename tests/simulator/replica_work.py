@@ -12,7 +12,7 @@ from hadelect.core.replication.events import Failure
 from hadelect.core.replication.versions import as_break, continued
 from hadelect.core.vocabulary import Millis
 from tests.simulator.faults import Range
-from tests.simulator.replica_store import Kept, LineOf, Trouble
+from tests.simulator.replica_store import Kept, LineageOf, Trouble
 
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationDaemon
@@ -161,8 +161,8 @@ class Files:
     def _fetched(self, effect: effects.Fetch) -> events.Event:
         if self._world.dice.random() < self._side.faults.transfer_fails:
             return _fail(Failure.PEER, f"what {effect.source} sent is refused: wrong digest")
-        kept = self._side.pool.stores[effect.source].serves(effect.line.version)
-        self._store.receive(Kept(effect.line, kept.content))
+        kept = self._side.pool.stores[effect.source].serves(effect.lineage.version)
+        self._store.receive(Kept(effect.lineage, kept.content))
         return events.Fetched(effect.id)
 
     # -- the switch ------------------------------------------------------------------------------
@@ -186,10 +186,10 @@ class Files:
         return events.Installed(effect.id, self._store.install(effect))
 
     def _restore(self, effect: effects.Restore) -> events.Event:
-        line, saved = self._store.restore(effect, self._next(effect))
-        return events.Restored(effect.id, line, saved)
+        lineage, saved = self._store.restore(effect, self._next(effect))
+        return events.Restored(effect.id, lineage, saved)
 
-    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
+    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineageOf:
         number = self._store.catalog.number
         return lambda digest, gap: as_break(
             continued(effect.onto, effect.term, digest, number, effect.origin), gap

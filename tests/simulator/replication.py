@@ -22,7 +22,7 @@ from hadelect.core.replication.events import (
 from hadelect.core.replication.records import shifted
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Replica
-from hadelect.core.vocabulary import CommandKind, Millis, Name, Term
+from hadelect.core.vocabulary import ActionKind, Millis, Name, Term
 from tests.simulator.accidents import Damage
 from tests.simulator.beside import Replication
 from tests.simulator.process import Sleeper
@@ -222,7 +222,7 @@ class ReplicationDaemon(Sleeper):
             note.known,
             Millis(note.age_ms + since),
             note.highest_foreign,
-            catalog.received.line if catalog.received else None,
+            catalog.received.lineage if catalog.received else None,
             catalog.number,
             lag=shifted(note.lag, -since) if note.lag else None,
             lag_of=note.lag_of,
@@ -262,11 +262,11 @@ class ReplicationDaemon(Sleeper):
 
     def follow(self, told: Daemons) -> None:
         """As replication/daemon/daemon.py: one that was removed has no peers."""
-        members, seats = told.members, told.seats
+        members, term_offsets = told.members, told.term_offsets
         if self.name not in members:
-            members, seats = (self.name,), (self.rules.seat,)
-        if (members, seats) != (self.rules.members, self.rules.seats):
-            self.rules = replace(self.rules, members=members, seats=seats)
+            members, term_offsets = (self.name,), (self.rules.term_offset,)
+        if (members, term_offsets) != (self.rules.members, self.rules.term_offsets):
+            self.rules = replace(self.rules, members=members, term_offsets=term_offsets)
             self.feed(Reloaded())
             self.side.pool.streams.follow(self)
 
@@ -321,13 +321,13 @@ class ReplicationDaemon(Sleeper):
         if self._serial:
             self.side.client.report(effect.replica)
 
-    def errand_done(self, effect: effects.ErrandDone) -> None:
-        self.side.pool.referees.errand_done(self, effect)
+    def action_done(self, effect: effects.ActionDone) -> None:
+        self.side.pool.referees.action_done(self, effect)
         run = self.side.client.asked(effect.id)
-        if run is not None and run.errand is CommandKind.PREPARE_STATE:
+        if run is not None and run.action is ActionKind.PREPARE_STATE:
             self.side.is_refused = not effect.ok
         if self._serial:
-            self.side.client.errand_done(effect)
+            self.side.client.action_done(effect)
 
     def waive(self, _: effects.Waive) -> None:
         self.side.store.waived = True

@@ -2,16 +2,16 @@
 
 It holds a version and an opinion. Asked to prepare, it takes the newest version that the machines
 that it can talk to hold; asked to flush, it takes one more and hands it to the successor. A
-`habit` (fails, hangs, unknown, see `errand`) replaces that. Silent, it says nothing at all.
+`habit` (fails, hangs, unknown, see `action`) replaces that. Silent, it says nothing at all.
 """
 
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished, ReplicaChanged
+from hadelect.core.events import ActionFinished, ReplicaChanged
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica, Version, newer, newest
-from hadelect.core.vocabulary import MAX_TERM, CommandKind, Millis, Name, Outcome, Term
+from hadelect.core.vocabulary import MAX_TERM, ActionKind, Millis, Name, Outcome, Term
 from tests.simulator.beside import Replication
 
 if TYPE_CHECKING:
@@ -80,10 +80,10 @@ class ReplicationByScript(Replication):
 
     def run(self, daemon: "Daemon", run: Run) -> None:
         world, name = self._machine.world, self._machine.name
-        to = f" to {run.new}" if run.errand is CommandKind.FLUSH_STATE and run.new else ""
-        world.say(name, f"asks for {run.errand.value}{to}")
+        to = f" to {run.new}" if run.action is ActionKind.FLUSH_STATE and run.new else ""
+        world.say(name, f"asks for {run.action.value}{to}")
         self._asked[run.id] = run
-        habit = self._machine.habits.get(run.errand, "")
+        habit = self._machine.habits.get(run.action, "")
         if self._is_silent or habit == "unknown":
             daemon.later(SILENT_MS, self._answer, daemon, run, (Outcome.UNKNOWN, SILENT))
         elif habit == "hangs":
@@ -92,15 +92,15 @@ class ReplicationByScript(Replication):
             words = "state 64.9, which cm1 had last, is out of reach"
             daemon.later(WORD_MS, self._answer, daemon, run, (Outcome.FAILED, words))
         elif (
-            run.errand is CommandKind.FLUSH_STATE
+            run.action is ActionKind.FLUSH_STATE
             and self._replica.unreachable
             and not self._others()
         ):
             words = "the replication daemon of any other member cannot be reached"
             daemon.later(SILENT_MS, self._answer, daemon, run, (Outcome.FAILED, words))
-        elif run.errand is CommandKind.FLUSH_STATE:
+        elif run.action is ActionKind.FLUSH_STATE:
             daemon.later(FLUSH_MS, self._flush, daemon, run)
-        elif run.errand is CommandKind.COMPARE_STATE:
+        elif run.action is ActionKind.COMPARE_STATE:
             daemon.later(WORD_MS, self._answer, daemon, run, (Outcome.DONE, ""))
         else:
             lacks = newer(newest(other.held for other in self._others()), self.held)
@@ -140,7 +140,7 @@ class ReplicationByScript(Replication):
 
     def _answer(self, daemon: "Daemon", run: Run, end: tuple[Outcome, str]) -> None:
         if self._asked.pop(run.id, None) is not None:
-            daemon.later(WORD_MS, daemon.feed, CommandFinished(run.id, *end))
+            daemon.later(WORD_MS, daemon.feed, ActionFinished(run.id, *end))
 
     def _say(self) -> None:
         daemon = self._machine.daemon

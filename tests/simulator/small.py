@@ -291,7 +291,7 @@ class _Life:
     def end_tree(self, effect: EndRun) -> None:
         """Nothing hangs here."""
 
-    def run_errand(self, effect: Run) -> None:
+    def run_action(self, effect: Run) -> None:
         """No command is configured here."""
 
     def cancel(self, effect: Cancel) -> None:

@@ -13,8 +13,8 @@ from hadelect.core.events import ControlleeChanged, OrphanStillRunning, Supervis
 from hadelect.core.frozen import replace
 from hadelect.core.messages import DeathProof
 from hadelect.core.vocabulary import NO_TERM, ControlleeState, Millis, Term
+from tests.simulator.actions import Actions
 from tests.simulator.daemon import Daemon
-from tests.simulator.errands import Errands
 from tests.simulator.init import Init
 from tests.simulator.process import Process
 
@@ -45,7 +45,7 @@ class Supervisor(Process):
         self.name = machine.name
         self.daemon: Daemon | None = None
         self.init = self._warm()
-        self.errands = Errands(self)
+        self.actions = Actions(self)
         self.term: Term = NO_TERM  # Of the leadership that started here and is not released.
         self.released: Term = NO_TERM
         self._waits_for_lock: dict[int, int] = {}  # Pid of an init -> since when.
@@ -162,7 +162,7 @@ class Supervisor(Process):
             self.machine.suffers("NEGOTIATOR cannot be executed")
             self._comes_to_nothing(init, "exec failed", exec_failed=True)
             return
-        self.errands.started()
+        self.actions.started()
         init.start(init.term, max(deadline, init.deadline))
         runs = ControlleeChanged(init.term, ControlleeState.RUNNING, pid=init.pid, since=SINCE)
         self._tell(runs)

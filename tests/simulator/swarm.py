@@ -30,7 +30,7 @@ from tests.simulator.drawing import (
     draw_operated_pool,
     draw_pool,
     draw_timings,
-    with_errands,
+    with_actions,
     with_lock,
 )
 from tests.simulator.faults import Faults
@@ -117,12 +117,12 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
         return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
     if kind == "harmless":
-        return with_errands(dice, rules, draw_harmless(dice, rules[0].lease_ms), kindly=True)
+        return with_actions(dice, rules, draw_harmless(dice, rules[0].lease_ms), kindly=True)
     faults = draw_faults(dice, rules)
     rules = draw_timings(dice, rules)
     if any(each.margin_ms == TIGHT_MS for each in rules):
         faults = replace(faults, pause_init=0)  # No time to find an init that is frozen.
-    return with_errands(dice, rules, faults, kindly=False)
+    return with_actions(dice, rules, faults, kindly=False)
 
 
 def live_through(world: World, dice: Random, kind: str) -> None:

@@ -16,7 +16,7 @@ from hadelect.core.effects import Run
 from hadelect.core.events import Shutdown
 from hadelect.core.replication.effects import Concern, Fetch
 from hadelect.core.replication.versions import Lineage, Replica, Version
-from hadelect.core.vocabulary import Arbitration, Cause, CommandKind, Millis, Name, Term
+from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
 from tests.simulator import accidents, coverage
 from tests.simulator.contents import NOTHING, Content, digest_of
 from tests.simulator.exemptions import Exemption
@@ -189,7 +189,7 @@ def test_a_failed_transfer_excuses_one_source_for_one_start() -> None:
         start(pool, CM2, copy, said)
     with pytest.raises(BrokenPromise, match=LOSES):
         start(pool, CM2, copy)
-    pool.referees.asked(CM2, Run(7, CommandKind.PREPARE_STATE, Term(65), Cause.SILENCE, CM1, CM2))
+    pool.referees.asked(CM2, Run(7, ActionKind.PREPARE_STATE, Term(65), Cause.SILENCE, CM1, CM2))
     with pytest.raises(BrokenPromise, match="cm1 within its reach has"):
         start(pool, CM2, copy, said)
 

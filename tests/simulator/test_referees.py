@@ -136,7 +136,9 @@ def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> Non
     world = settled()
     first, second, _ = machines = list(world.machines.values())
     led = first.daemon.state
-    heir = SimpleNamespace(name=second.name, state=led, rules=SimpleNamespace(seat=lambda _: 0))
+    heir = SimpleNamespace(
+        name=second.name, state=led, rules=SimpleNamespace(term_offset=lambda _: 0)
+    )
     world.referees.settled = False
     for machine in machines:
         machine.power_off()

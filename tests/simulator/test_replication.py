@@ -5,15 +5,15 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.core.replication.effects import Concern, ErrandDone, Install, Save, Snapshot
+from hadelect.core.replication.effects import ActionDone, Concern, Install, Save, Snapshot
 from hadelect.core.replication.events import Event, Heard, LeaderUpdate
 from hadelect.core.replication.state import Decision, ReplicationRules, State
 from hadelect.core.replication.versions import BreakCause, Lineage, Version
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
+    ActionKind,
     Arbitration,
     Cause,
-    CommandKind,
     Millis,
     Name,
     Term,
@@ -130,15 +130,15 @@ def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
     world = pool.world
     before = pool.stores[CM2].live
 
-    def delete(line: str) -> None:
-        if "LEADER (was" in line:
+    def delete(lineage: str) -> None:
+        if "LEADER (was" in lineage:
             pool.sides[CM2].writer.empty()
 
     world.tell = delete
     world.machines[CM1].power_off()
     world.run_for(SETTLE_MS)
     assert world.leaders() == [CM2]
-    assert any("the state is gone" in line for line in world.log)
+    assert any("the state is gone" in lineage for lineage in world.log)
     assert world.machines[CM2].tree
     assert pool.referees.contents.first_missing(pool.stores[CM2].live, before) == NOTHING
 
@@ -286,10 +286,10 @@ def test_a_flush_that_is_confirmed_too_early() -> None:
     pool.sides[CM1].writer.write()
     daemon = pool.daemon_of(CM1)
     assert daemon is not None
-    run = Run(7, CommandKind.FLUSH_STATE, Term(64), Cause.HANDOVER, CM1, CM2)
+    run = Run(7, ActionKind.FLUSH_STATE, Term(64), Cause.HANDOVER, CM1, CM2)
     daemon.side.client.run(daemon_of_had(pool), run)
     with pytest.raises(BrokenPromise, match="says that its last state is at cm2"):
-        pool.referees.errand_done(daemon, ErrandDone(7, ok=True))
+        pool.referees.action_done(daemon, ActionDone(7, ok=True))
 
 
 def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:

@@ -39,8 +39,8 @@ def test_a_newcomer_does_not_get_the_seat_of_a_leader_beyond_a_split() -> None:
     world.machines[CM2].power_off()
     world.machines[CM1].kill_daemon()
     world.run_for(2 * STEP_MS)
-    seats = [world.machines[name].tree.term % TERM_STRIDE for name in (CM1, CM3)]
-    assert seats[0] != seats[1]
+    term_offsets = [world.machines[name].tree.term % TERM_STRIDE for name in (CM1, CM3)]
+    assert term_offsets[0] != term_offsets[1]
 
     beyond = pool.stores[CM1].live
     world.heal()

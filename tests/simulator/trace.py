@@ -29,7 +29,7 @@ from hadelect.core.events import (
     Shutdown,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import NO_CONFIG, Arbitration, CommandKind, Hold, Name
+from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, Name
 from tests.simulator import accidents
 from tests.simulator.configuring import UnknownCommand, configured, millis
 from tests.simulator.faults import Faults
@@ -98,7 +98,7 @@ class Script:
         }
         given = dict(word.split("=") for word in words if "=" in word)
         named = given.pop("errands", "")
-        timing["errands"] = tuple(CommandKind(name) for name in named.split(",") if name)
+        timing["actions"] = tuple(ActionKind(name) for name in named.split(",") if name)
         timing |= {f"{name}_ms": millis(value) for name, value in given.items()}
         copies = "copies" in words
         modes = [mode for mode in Arbitration if mode.value in words]
@@ -215,9 +215,9 @@ class Script:
         for name in words:
             self.machine(name).controllee_hangs()
 
-    def errand(self, words: list[str]) -> None:
+    def action(self, words: list[str]) -> None:
         """`errand MEMBER NAME fails|hangs|unknown|works`: what becomes of that command there."""
-        self.machine(words[0]).habits[CommandKind(words[1])] = words[2]
+        self.machine(words[0]).habits[ActionKind(words[1])] = words[2]
 
     def replica(self, words: list[str]) -> None:
         """`replica MEMBER … silent|[version=T.S] [known=T.S] [ready=no] [lag=S] [problem=TEXT]
@@ -451,7 +451,7 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.break_exec,
         Script.mend_exec,
         Script.hang,
-        Script.errand,
+        Script.action,
         Script.drift,
         Script.set_clock,
         Script.cut,

@@ -17,16 +17,16 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.config.model import (
+    ActionSpec,
     Address,
     Config,
     ControlleeSpec,
-    ErrandSpec,
     ExternalSpec,
 )
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import Event
 from hadelect.core.frozen import asdict, replace
-from hadelect.core.vocabulary import Cause, CommandKind, Millis, Name, Term
+from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Term
 from hadelect.runtime.supervisor_client import SupervisorClient, next_program
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import boottime_ms
@@ -53,8 +53,8 @@ def config_of(given: dict[str, Any]) -> Config:
         lease=given.get("lease", 120),  # A quarter of it is our patience with a busy machine.
         margin=given.get("margin", 0.3),
         controllee=ControlleeSpec(name="NEGOTIATOR", **spec),
-        errands=tuple(
-            (key, ErrandSpec(key, tuple(argv), limit))
+        actions=tuple(
+            (key, ActionSpec(key, tuple(argv), limit))
             for key, (argv, limit) in given.get("errands", {}).items()
         ),
         fence_tree=given.get("fence", "auto"),
@@ -124,14 +124,14 @@ class StandIn:
             case "end":
                 self.client.end(EndRun(term, "the test says so"))
             case "run":
-                errand, cause = (
-                    CommandKind(order["errand"]),
+                action, cause = (
+                    ActionKind(order["errand"]),
                     Cause(order.get("cause", "cold_start")),
                 )
                 names = (Name(name) for name in order.get("change", ()))
-                self.client.errands.run(Run(order["id"], errand, term, cause, *names))
+                self.client.actions.run(Run(order["id"], action, term, cause, *names))
             case "cancel":
-                self.client.errands.cancel(Cancel(order["id"]))
+                self.client.actions.cancel(Cancel(order["id"]))
             case "retitle":
                 self.client.change_term(ChangeTerm(term, Term(order["to"])))
             case "raw":  # Whatever it is, as one packet.

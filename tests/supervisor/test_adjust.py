@@ -91,27 +91,27 @@ def test_an_adjustment_before_configure_is_refused(had: Had) -> None:
 
 def commands(had: Had, limit: float | None, script: str = "exit 0") -> None:
     """A reload after which HAD_PRE_START is this script, or none."""
-    errands = {} if limit is None else {"HAD_PRE_START": (["/bin/sh", "-c", script], limit)}
+    actions = {} if limit is None else {"HAD_PRE_START": (["/bin/sh", "-c", script], limit)}
     controllee = {"argv": [sys.executable, str(HERE / "controllee.py"), "runs"]}
     names = {"state_dir": str(had.state_dir), "member": had.member}
-    had.order("adjust", controllee=controllee, errands=errands, **names)
+    had.order("adjust", controllee=controllee, actions=actions, **names)
 
 
 def test_a_running_hook_ends_by_its_old_limit(had: Had) -> None:
     """The reload is for the next one: another command, another limit."""
-    had.ready(errands={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
-    had.order("run", id=1, errand="HAD_PRE_START")
+    had.ready(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
+    had.order("run", id=1, action="HAD_PRE_START")
     commands(had, 30.0)
     assert "not ended after 0.5 s" in had.expect("CommandFinished", id=1)["because"]
-    had.order("run", id=2, errand="HAD_PRE_START")
+    had.order("run", id=2, action="HAD_PRE_START")
     assert had.expect("CommandFinished", id=2)["outcome"] == "done"
 
 
 def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
     """Nothing is to be done: done."""
-    had.ready(errands={"HAD_PRE_START": (["/bin/false"], 1.0)})
+    had.ready(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
     commands(had, None)
-    had.order("run", id=1, errand="HAD_PRE_START")
+    had.order("run", id=1, action="HAD_PRE_START")
     told = had.expect("CommandFinished", id=1)
     assert (told["outcome"], told["because"]) == ("done", "no command is configured")
 
@@ -122,8 +122,8 @@ def test_a_reload_asks_no_directory_of_users(had: Had) -> None:
     """
     had.ready(controllee={"user": "nobody"})
     controllee = {"argv": ["/bin/true"], "user": "daemon"}
-    errands = {"CHECK": (["/bin/sh", "-c", "id -un"], 30.0)}
+    actions = {"CHECK": (["/bin/sh", "-c", "id -un"], 30.0)}
     names = {"state_dir": str(had.state_dir), "member": had.member}
-    had.order("adjust", controllee=controllee, errands=errands, **names)
-    had.order("run", id=1, errand="CHECK")
+    had.order("adjust", controllee=controllee, actions=actions, **names)
+    had.order("run", id=1, action="CHECK")
     assert had.expect("output", stream="CHECK")["line"] == "nobody"

@@ -235,9 +235,9 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
     stranger = f"env -u HADELECT_HOOK sleep 60 & echo $! > {left[2]}"
     hook = (["/bin/sh", "-c", f"sleep 60 & echo $! > {left[1]}; {stranger}"], 30.0)
     with Had(tmp_path / "state", "--patient", python=str(script)) as had:
-        errands = {"HAD_PRE_START": hook}
-        pid = had.running("forks", fence="subreaper", arbitration="none", errands=errands)["pid"]
-        had.order("run", id=1, errand="HAD_PRE_START", term=1)
+        actions = {"HAD_PRE_START": hook}
+        pid = had.running("forks", fence="subreaper", arbitration="none", actions=actions)["pid"]
+        had.order("run", id=1, action="HAD_PRE_START", term=1)
         had.expect("CommandFinished", outcome="done")
         if asked:
             had.order("stop", term=1, kill=False)

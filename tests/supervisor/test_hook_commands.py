@@ -22,8 +22,8 @@ def shell(script: str, limit: float = 30.0) -> dict[str, object]:
 
 
 def run(had: Had, script: str, limit: float = 30.0, number: int = 1) -> None:
-    had.configure(errands=shell(script, limit))
-    had.order("run", id=number, errand=HOOK, term=65, change=["a:1", "b:1"])
+    had.configure(actions=shell(script, limit))
+    had.order("run", id=number, action=HOOK, term=65, change=["a:1", "b:1"])
 
 
 def ran(had: Had, script: str, limit: float = 30.0) -> Said:
@@ -43,7 +43,7 @@ def pids_in(path: Path, count: int) -> list[int]:
 def test_outcome(had: Had) -> None:
     """How a command ends is told; unknown is not failed."""
     had.expect("born")
-    had.configure(errands=shell("[ $HADELECT_TERM != 9 ] || kill -9 $$; exit $HADELECT_TERM"))
+    had.configure(actions=shell("[ $HADELECT_TERM != 9 ] || kill -9 $$; exit $HADELECT_TERM"))
     for term, outcome, because in (
         (0, "done", "exit code 0"),
         (1, "failed", "exit code 1"),
@@ -51,7 +51,7 @@ def test_outcome(had: Had) -> None:
         (127, "unknown", "exit code 127"),
         (9, "unknown", "signal 9 (Killed)"),
     ):
-        had.order("run", id=term, errand=HOOK, term=term)
+        had.order("run", id=term, action=HOOK, term=term)
         told = had.expect("CommandFinished", id=term)
         assert (told["outcome"], told["because"]) == (outcome, because)
 
@@ -59,8 +59,8 @@ def test_outcome(had: Had) -> None:
 def test_no_such_program(had: Had) -> None:
     """What cannot be run is unknown, with the reason."""
     had.expect("born")
-    had.configure(errands={HOOK: (["/nowhere/hook"], 30.0)})
-    had.order("run", id=1, errand=HOOK)
+    had.configure(actions={HOOK: (["/nowhere/hook"], 30.0)})
+    had.order("run", id=1, action=HOOK)
     told = had.expect("CommandFinished", id=1)
     assert (told["outcome"], told["because"]) == (
         "unknown",
@@ -160,8 +160,8 @@ def test_daemon_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     daemon may run one.
     """
     pids = tmp_path / "pids"
-    had.running(term=65, errands=shell(f"({STUBBORN.format(pids=pids)}) & wait"))
-    had.order("run", id=1, errand=HOOK, term=65)
+    had.running(term=65, actions=shell(f"({STUBBORN.format(pids=pids)}) & wait"))
+    had.order("run", id=1, action=HOOK, term=65)
     (pid,) = pids_in(pids, 1)
     had.kill(had.daemon)
     assert had.expect_notice().term == 65
@@ -203,17 +203,17 @@ def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
 def test_at_most_eight_at_once(had: Had) -> None:
     """A ninth command is not run, and that is told."""
     had.expect("born")
-    had.configure(errands=shell("sleep 60"))
+    had.configure(actions=shell("sleep 60"))
     for number in range(1, 10):
-        had.order("run", id=number, errand=HOOK)
+        had.order("run", id=number, action=HOOK)
     told = had.expect("CommandFinished", id=9)
     assert (told["outcome"], told["because"]) == ("unknown", "8 commands run already")
 
 
 def test_deadline_during_a_hook(had: Had) -> None:
     """A hook that hangs holds up neither the deadline nor its report."""
-    had.ready(errands=shell(f"exec {sys.executable} -c 'while True: pass'"))
-    had.order("run", id=1, errand=HOOK)
+    had.ready(actions=shell(f"exec {sys.executable} -c 'while True: pass'"))
+    had.order("run", id=1, action=HOOK)
     had.order("start", term=1, for_ms=FAR_MS)
     had.expect("ControlleeChanged", state="running")
     had.order("extend", term=1, for_ms=1_000)

@@ -32,10 +32,10 @@ from hadelect.core.queries import (
     leader_lives,
     next_own_term,
     obstacle,
+    peer_state_of,
     reached,
     senior_wakes,
     seniors_ahead,
-    standing_of,
 )
 from hadelect.core.scheduler import actions
 from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State
@@ -160,8 +160,8 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
     """Ask all peers whether they would vote for us."""
     candidacy = state.candidacy
     assert candidacy is not None
-    standing = standing_of(rules, state, state.now)
-    state.send(rules.peers, PreVote(state.now, candidacy.silent, candidacy.proof, standing))
+    peer_state = peer_state_of(rules, state, state.now)
+    state.send(rules.peers, PreVote(state.now, candidacy.silent, candidacy.proof, peer_state))
     asked = replace(candidacy, phase=Phase.PREVOTE, since=state.now)
     state.candidacy = replace(asked, grants=(rules.me,), refusals=())
     count(rules, state, over=False)
@@ -232,7 +232,7 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.PREVOTE:
         return
-    leadership = Leadership(reply.standing.term, reply.standing.leader or sender)
+    leadership = Leadership(reply.peer_state.term, reply.peer_state.leader or sender)
     if candidacy.since != reply.round:
         # A late answer to an earlier question: rounds must not be shorter than its way.
         trip = Millis(state.now - reply.round)
@@ -249,22 +249,22 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
     last heard it a lease ago, wait for a round, but do not report that leader. Otherwise members
     that each hear some of the others would keep a dead leader alive for ever.
     """
-    standing = reply.standing
-    known = standing.leader in rules.peers and credible(state, standing.term)
-    leader = standing.leader if known else None
+    peer_state = reply.peer_state
+    known = peer_state.leader in rules.peers and credible(state, peer_state.term)
+    leader = peer_state.leader if known else None
     # The lock knows for how long its holder may go on.
-    lease_ms = promise_length(standing.longest_lease_ms) if sender == LOCK else rules.lease_ms
-    until = lease_ms - standing.leader_heard_ms
-    kind = Kind.STILL_LEADS if standing.leader == sender else Kind.PEER_HEARS_LEADER
-    heard = sender if standing.leader == sender else leader or "a leader"
-    event = logged(kind, peer=sender, leader=heard, term=standing.term)
+    lease_ms = promise_length(peer_state.longest_lease_ms) if sender == LOCK else rules.lease_ms
+    until = lease_ms - peer_state.leader_heard_ms
+    kind = Kind.STILL_LEADS if peer_state.leader == sender else Kind.PEER_HEARS_LEADER
+    heard = sender if peer_state.leader == sender else leader or "a leader"
+    event = logged(kind, peer=sender, leader=heard, term=peer_state.term)
     if until <= 0:
         retry_later(rules, state, Cause.FOLLOWS, event)
         return
     if state.leader != leader:
         state.heard_at = LONG_AGO
-    state.leader, state.term = leader, standing.term if leader else state.term
-    state.told_at = Millis(state.now - standing.leader_heard_ms - rules.stall_ms)
+    state.leader, state.term = leader, peer_state.term if leader else state.term
+    state.told_at = Millis(state.now - peer_state.leader_heard_ms - rules.stall_ms)
     state.stalled_ms = Millis(0)
     wait_again(state, Millis(state.now + until))
     to_passive(rules, state, Cause.FOLLOWS, event)
@@ -295,7 +295,7 @@ def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> No
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or refused.term != candidacy.term:
         return
-    if refused.refusal is VoteDenial.OLD_TERM and credible(state, refused.standing.known_term):
+    if refused.refusal is VoteDenial.OLD_TERM and credible(state, refused.peer_state.known_term):
         start_vote(rules, state)  # Its PeerState has told us a higher term.
     else:
         tally(rules, state, sender, refused.refusal)

@@ -28,9 +28,9 @@ from hadelect.core.queries import (
     last_led,
     next_own_term,
     outranks,
+    peer_state_of,
     reaches,
     refuses_as_double,
-    standing_of,
     yields_to,
 )
 from hadelect.core.replication.versions import UNREPLICATED, StateMark
@@ -107,8 +107,8 @@ def needs_acks(rules: Rules, state: State) -> bool:
 
 
 def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
-    standing = standing_of(rules, state, state.now)
-    return Alive(state.term, state.now, rules.lease_ms, leading.secret_hash, standing)
+    peer_state = peer_state_of(rules, state, state.now)
+    return Alive(state.term, state.now, rules.lease_ms, leading.secret_hash, peer_state)
 
 
 def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
@@ -118,18 +118,18 @@ def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
     stand.
     """
     if state.leading is None:
-        state.do(Send(newcomer, Report(standing_of(rules, state, state.now))))
+        state.do(Send(newcomer, Report(peer_state_of(rules, state, state.now))))
     else:
         state.do(Send(newcomer, alive(rules, state, state.leading)))
 
 
 def on_alive_ack(rules: Rules, state: Draft, sender: Name, ack: AliveAck) -> None:
-    leading, standing = state.leading, ack.standing
+    leading, peer_state = state.leading, ack.peer_state
     if leading is None:
         return
-    if standing.leader != rules.me:
+    if peer_state.leader != rules.me:
         return  # `on_rival_leader` has handled the leader that it follows.
-    if ack.sent_at > state.now or standing.term > state.term:
+    if ack.sent_at > state.now or peer_state.term > state.term:
         return
     if ack.term != state.term and rules.counts_votes:
         return  # Late, from an earlier leadership of ours: that promise is over.
@@ -137,7 +137,7 @@ def on_alive_ack(rules: Rules, state: Draft, sender: Name, ack: AliveAck) -> Non
     if rules.counts_votes:
         extend_by_acks(rules, state)
     else:
-        raise_term_if_behind(rules, state, standing)
+        raise_term_if_behind(rules, state, peer_state)
 
 
 def own_term(state: State) -> Term:
@@ -149,15 +149,15 @@ def own_term(state: State) -> Term:
 # --- When two leaders meet ---
 
 
-def on_rival_leader(rules: Rules, state: Draft, told_by: Name, standing: PeerState) -> None:
+def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerState) -> None:
     """A peer names another leader than us: decide who stays. Only a leader does this."""
-    if state.leading is None or standing.leader == rules.me:
+    if state.leading is None or peer_state.leader == rules.me:
         return
-    if standing.leader is None:
-        raise_term_if_behind(rules, state, standing)
+    if peer_state.leader is None:
+        raise_term_if_behind(rules, state, peer_state)
         return
-    rival = Leadership(standing.term, standing.leader)
-    if rival in state.released or standing.leader_heard_ms >= rules.lease_ms:
+    rival = Leadership(peer_state.term, peer_state.leader)
+    if rival in state.released or peer_state.leader_heard_ms >= rules.lease_ms:
         return
     itself = told_by == rival.leader
     if disowned(rules, state, rival) or not (itself or credible(state, rival.term)):
@@ -166,19 +166,19 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, standing: PeerSta
         if rival.term > state.term:
             yield_to(rules, state, rival, told_by)
     elif not outranks(rules, Leadership(state.term, rules.me), rival):
-        if itself or note_senior(rules, state, rival.leader, standing):
+        if itself or note_senior(rules, state, rival.leader, peer_state):
             yield_to(rules, state, rival, told_by)
     elif itself:  # Otherwise the other leader will hear of us, too.
-        stay_leader(rules, state, rival, deaf=rules.me not in standing.hears)
+        stay_leader(rules, state, rival, deaf=rules.me not in peer_state.hears)
 
 
-def note_senior(rules: Rules, state: Draft, rival: Name, standing: PeerState) -> bool:
+def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
     """Mode none: note that others report a senior leader. True if it was heard again since their
     first report. Until then it may be dead: a member that was frozen reads old messages late.
     """
     leading = state.leading
     assert leading is not None
-    heard_at = Millis(state.now - standing.leader_heard_ms)
+    heard_at = Millis(state.now - peer_state.leader_heard_ms)
     first = leading.told_of
     later = heard_at - first[1] if first and first[0] == rival else rules.lease_ms
     if later < rules.lease_ms:
@@ -194,11 +194,11 @@ def disowned(rules: Rules, state: State, rival: Leadership) -> bool:
     if rival.leader not in rules.peers:
         return False
     view = state.peer(rival.leader)
-    says = view.standing
+    says = view.peer_state
     return says is not None and says.term > rival.term and reaches(rules, view, state.now)
 
 
-def raise_term_if_behind(rules: Rules, state: Draft, standing: PeerState) -> None:
+def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> None:
     """Mode none: take a new term if a peer knows a higher one. That peer may think that our
     leadership is over: a leader that lost its record uses terms again that it had before.
 
@@ -208,7 +208,7 @@ def raise_term_if_behind(rules: Rules, state: Draft, standing: PeerState) -> Non
     needed_no_lock = rules.uses_lock and (rules.me,) in rules.electorates
     if rules.counts_votes and not needed_no_lock:
         return
-    if standing.known_term > own_term(state) and credible(state, standing.known_term):
+    if peer_state.known_term > own_term(state) and credible(state, peer_state.known_term):
         take_higher_term(rules, state)
 
 

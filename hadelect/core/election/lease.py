@@ -99,13 +99,14 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
     """
     if not state.record.started_without_record or state.now >= state.embargo_until:
         return
-    standings = [peer.standing for peer in state.peers]
+    peer_states = [peer.peer_state for peer in state.peers]
     if all(peer.was_new for peer in state.peers):
         called_by = Millis(state.started_at + rules.greet_ms)
         state.embargo_until = min(state.embargo_until, max(state.now, called_by))
-    elif rules.counts_votes and None not in standings:
+    elif rules.counts_votes and None not in peer_states:
         longest = max(
-            rules.lease_ms, *(standing.longest_lease_ms for standing in standings if standing)
+            rules.lease_ms,
+            *(peer_state.longest_lease_ms for peer_state in peer_states if peer_state),
         )
         until = Millis(state.started_at + promise_length(longest))
         state.embargo_until = min(state.embargo_until, until)

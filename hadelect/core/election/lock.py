@@ -65,7 +65,7 @@ from hadelect.core.vocabulary import (
 
 
 @frozen_struct
-class Claim:
+class LockState:
     """What the name of the lock says."""
 
     number: int  # Grows with every rename, so that no name comes back.
@@ -98,8 +98,8 @@ class FindClaim:
 class Rename:
     """Answer: whether the lock still had the old name. False, too, if an answer was lost."""
 
-    old: Claim
-    new: Claim
+    old: LockState
+    new: LockState
 
 
 @frozen_struct
@@ -149,9 +149,9 @@ class Lock:
         self._mark = mark
         self._replicates = replicates
         self._now = Millis(0)  # When the last answer came.
-        self._seen: Claim | None = None
+        self._seen: LockState | None = None
         self._seen_at = Millis(0)  # When it was seen first.
-        self._newest = Claim(0)  # Of all that were seen.
+        self._newest = LockState(0)  # Of all that were seen.
         self._pools = ""  # The lock that a leader was last heard to use.
         self._writes_until = Millis(0)  # A write has worked: the next proof is due then.
         # The last term in which we took the lock.
@@ -163,9 +163,9 @@ class Lock:
         """What the lock says to this message of its member."""
         if not isinstance(message, ANSWERED):
             return ()
-        if isinstance(message, Report) and message.standing.lock not in ("", self._pools):
-            yield from self._ask(Remember(message.standing.lock))
-            self._pools = message.standing.lock
+        if isinstance(message, Report) and message.peer_state.lock not in ("", self._pools):
+            yield from self._ask(Remember(message.peer_state.lock))
+            self._pools = message.peer_state.lock
         if not (isinstance(message, Alive | OffersConfig) and self._holds):
             yield from self._look()  # The holder learns from its rename whether the name is old.
         match message:
@@ -173,12 +173,12 @@ class Lock:
                 return (yield from self._renew(message))
             case VoteRequest():
                 return (yield from self._vote(message))
-            case PreVote(round, _, proof, standing):
+            case PreVote(round, _, proof, peer_state):
                 reply = PreVoteReply(round, self._denial(proof), self._state())
-                return (reply, *(yield from self._news(standing.config)))
-            case Report(standing):
-                yield from self._prove_writes(standing.longest_lease_ms)
-                return (Report(self._state()), *(yield from self._news(standing.config)))
+                return (reply, *(yield from self._news(peer_state.config)))
+            case Report(peer_state):
+                yield from self._prove_writes(peer_state.longest_lease_ms)
+                return (Report(self._state()), *(yield from self._news(peer_state.config)))
             case OffersConfig(config):
                 return (yield from self._keep(config))
             case Resign(DeathProof(term)) | Withdraw(term):
@@ -188,7 +188,7 @@ class Lock:
     # --- the file -------------------------------------------------------------------------------
 
     @property
-    def _claim(self) -> Claim:
+    def _claim(self) -> LockState:
         assert self._seen is not None
         return self._seen
 
@@ -197,7 +197,7 @@ class Lock:
         """Whether we had the lock when we last saw it."""
         return self._seen is not None and self._is_ours(self._seen)
 
-    def _is_ours(self, claim: Claim) -> bool:
+    def _is_ours(self, claim: LockState) -> bool:
         return (claim.holder, claim.term) == (self._me, self._taken)
 
     @property
@@ -216,7 +216,7 @@ class Lock:
     def _look(self) -> Generator[Request, Answered, None]:
         self._see((yield from self._ask(FindClaim())))
 
-    def _see(self, found: Claim) -> None:
+    def _see(self, found: LockState) -> None:
         if found != self._seen:
             self._seen, self._seen_at = found, self._now
         if found.number > self._newest.number or found.lock != self._newest.lock:
@@ -227,7 +227,7 @@ class Lock:
             yield from self._ask(Touch())
             self._writes_until = Millis(self._now + lease_ms)
 
-    def _rename(self, wanted: Claim) -> Generator[Request, Answered, bool]:
+    def _rename(self, wanted: LockState) -> Generator[Request, Answered, bool]:
         """Give the lock this name, with a new number. Returns whether it has it."""
         last = max(self._used, self._newest.number)
         self._writes_until = Millis(0)  # It may fail.
@@ -288,7 +288,7 @@ class Lock:
 
     def _renew(self, alive: Alive) -> Answers:
         """Who leads without votes, because it holds the pool, takes the lock so."""
-        if not self._holds and (news := (yield from self._news(alive.standing.config))):
+        if not self._holds and (news := (yield from self._news(alive.peer_state.config))):
             return news  # Its hold may have ended.
         lease_ms = Millis(0)
         for _ in range(TRIES):
@@ -298,7 +298,7 @@ class Lock:
                 break
             if (
                 yield from self._hold(
-                    alive.term, alive.lease_ms, alive.sent_at, alive.standing.mark
+                    alive.term, alive.lease_ms, alive.sent_at, alive.peer_state.mark
                 )
             ):
                 lease_ms = alive.lease_ms

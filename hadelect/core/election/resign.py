@@ -35,8 +35,8 @@ from hadelect.core.texts.sentences import end_of, held, stranger
 from hadelect.core.vocabulary import (
     NO_TERM,
     PLANNED,
+    ActionKind,
     Cause,
-    CommandKind,
     ControlleeState,
     Leadership,
     Millis,
@@ -84,7 +84,7 @@ def continue_resign(rules: Rules, state: Draft) -> None:
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
         return
-    if actions.is_pending(state, CommandKind.POST_STOP) or state.gate.run is not None:
+    if actions.is_pending(state, ActionKind.POST_STOP) or state.gate.run is not None:
         return
     owes_flush = start_gate.owes_flush(state, leading)
     if takes_place_back(rules, state, leaving) and not (owes_flush and takes_copies(rules, state)):
@@ -177,7 +177,7 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
 def declined(rules: Rules, state: State, name: Name) -> str:
     """Return the reason if that member reports that it cannot take over, or ""."""
     view = state.peer(name)
-    says = view.standing
+    says = view.peer_state
     if says is None or not reaches(rules, view, state.now):
         return ""
     if says.drained:
@@ -190,7 +190,7 @@ def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
 
     A drain does not give way to the successor's drain. The successor refuses its own (drain.py).
     """
-    says = state.peer(leaving.successor).standing if leaving.successor else None
+    says = state.peer(leaving.successor).peer_state if leaving.successor else None
     is_drained = state.record.drained and not (leaving.is_drain and says and says.declines)
     must_go = state.ending or is_drained or barred_because(rules, state)
     return leaving.cause in (Cause.HANDOVER, Cause.PRIMARY) and not must_go
@@ -202,7 +202,7 @@ def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
 
 def takes_copies(rules: Rules, state: State) -> bool:
     """Return whether some member could take the last copy now."""
-    reports = [peer.standing for peer in state.peers if reaches(rules, peer, state.now)]
+    reports = [peer.peer_state for peer in state.peers if reaches(rules, peer, state.now)]
     copies = [says.replica for says in reports if says and says.replica]
     return any(
         not (copy.problem or copy.hindrance or rules.me in dict(copy.unreachable))
@@ -296,7 +296,7 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
     """Return why that member cannot take the service address or the state, or "" if it can."""
-    says = state.peer(to).standing if to else None
+    says = state.peer(to).peer_state if to else None
     return cannot_take_over(to, says.unready_because, override) if says and says.is_unable else ""
 
 
@@ -307,19 +307,19 @@ def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
     """Return a warning if the successor is not ready, or ""."""
     to = to or start_gate.successor(rules, state)
-    says = state.peer(to).standing if to and to in rules.peers else None
+    says = state.peer(to).peer_state if to and to in rules.peers else None
     return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
 
 
 def unfit_peer(rules: Rules, state: State, name: Name) -> str:
     view = state.peer(name)
-    if view.standing is None or state.now - view.heard_at >= rules.lease_ms:
+    if view.peer_state is None or state.now - view.heard_at >= rules.lease_ms:
         return f"{name} is not reachable"
-    if view.standing.drained:
+    if view.peer_state.drained:
         return f"{name} is drained; undrain it first"
-    if view.standing.fit and not is_backed(rules, name, view.standing):
+    if view.peer_state.fit and not is_backed(rules, name, view.peer_state):
         return f"{name} hears too few voters to be elected"
-    return f"{name} is not fit: {view.standing.unfit_because or 'it is starting'}"
+    return f"{name} is not fit: {view.peer_state.unfit_because or 'it is starting'}"
 
 
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:

@@ -32,7 +32,7 @@ from hadelect.core.queries import (
     obstacle,
     outranks,
     own_turn,
-    standing_of,
+    peer_state_of,
     turn_of,
 )
 from hadelect.core.scheduler import marks
@@ -59,7 +59,9 @@ def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None
     if objects:
         refusal = VoteDenial.HIGHER_PRIORITY
         state.objected = True
-    state.do(Send(sender, PreVoteReply(asked.round, refusal, standing_of(rules, state, state.now))))
+    state.do(
+        Send(sender, PreVoteReply(asked.round, refusal, peer_state_of(rules, state, state.now)))
+    )
     put_off = state.wanted is not None and state.wanted.fence_failures > 0
     if objects and not put_off and state.role is not Role.ELECTION:
         # The Bully algorithm: a senior member answers by becoming a candidate itself.
@@ -125,7 +127,7 @@ def has_older_config(state: State, sender: Name, theirs: ConfigId) -> bool:
 
 
 def refuse(rules: Rules, state: Draft, sender: Name, asked: VoteRequest, why: VoteDenial) -> None:
-    state.do(Send(sender, Refused(asked.term, why, standing_of(rules, state, state.now))))
+    state.do(Send(sender, Refused(asked.term, why, peer_state_of(rules, state, state.now))))
 
 
 def on_withdraw(state: Draft, sender: Name, withdrawn: Withdraw) -> None:
@@ -169,10 +171,10 @@ def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
 
 def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     """An answer that does not count, because it does not name the sender as our leader."""
-    standing = standing_of(rules, state, state.now)
-    if standing.leader == sender:
-        standing = replace(standing, leader=None)
-    state.do(Send(sender, AliveAck(alive.term, alive.sent_at, Millis(0), standing)))
+    peer_state = peer_state_of(rules, state, state.now)
+    if peer_state.leader == sender:
+        peer_state = replace(peer_state, leader=None)
+    state.do(Send(sender, AliveAck(alive.term, alive.sent_at, Millis(0), peer_state)))
 
 
 def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
@@ -209,22 +211,24 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
         # It may have voted for a later candidate and forgotten it: its ack must not count.
         answer_without_promise(rules, state, sender, alive)
         return
-    ack = AliveAck(alive.term, alive.sent_at, alive.lease_ms, standing_of(rules, state, state.now))
+    ack = AliveAck(
+        alive.term, alive.sent_at, alive.lease_ms, peer_state_of(rules, state, state.now)
+    )
     if not promise_to_leader(state, sender, alive, Send(sender, ack)):
         answer_without_promise(rules, state, sender, alive)
 
 
-def on_indirect_leader(rules: Rules, state: Draft, standing: PeerState) -> None:
+def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> None:
     """Others hear a leader: wait for it as long as the member that heard it itself. The report
     grows older from member to member, so that nobody keeps a dead leader alive.
     """
-    leader = standing.leader
+    leader = peer_state.leader
     if leader not in rules.peers or state.role in (Role.LEADER, Role.ELECTION):
         return
-    rumour = Leadership(standing.term, leader)
+    rumour = Leadership(peer_state.term, leader)
     if rumour in state.released or not credible(state, rumour.term):
         return
-    heard_at = Millis(state.now - standing.leader_heard_ms)
+    heard_at = Millis(state.now - peer_state.leader_heard_ms)
     patience = Millis(heard_at + max(rules.lease_ms, state.lease_ms))
     if patience <= state.now or not is_news(rules, state, rumour, patience):
         return

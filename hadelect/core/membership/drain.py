@@ -17,9 +17,9 @@ from hadelect.core.queries import (
     is_candidate_peer,
     leader_lives,
     leads,
+    peer_state_of,
     reached,
     reaches,
-    standing_of,
 )
 from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.state import Draft, PeerView, PendingDrain, ResignState, State
@@ -58,10 +58,10 @@ def carry_out(rules: Rules, state: Draft, asked: Drain) -> None:
         return
     state.answer(asked.id, f"{rules.me} is {'drained' if asked.drained else 'undrained'}", ok=True)
     if asked.drained:
-        stop_standing(rules, state)
+        end_candidacy(rules, state)
 
 
-def stop_standing(rules: Rules, state: Draft) -> None:
+def end_candidacy(rules: Rules, state: Draft) -> None:
     if state.role is Role.ELECTION:
         event = logged(Kind.MAY_NOT_STAND, obstacle="drained")
         to_passive(rules, state, Cause.LOST_ELECTION, event)
@@ -87,12 +87,12 @@ def ask_others(rules: Rules, state: Draft, asked: Drain) -> None:
     """From here on this member reports that it is drained, and does not stand."""
     heads = tuple([peer.name for peer in heads_in_reach(rules, state)])
     state.draining = PendingDrain(asked, state.now, heads)
-    stop_standing(rules, state)
-    state.send(heads, AskState(state.now, standing_of(rules, state, state.now)))
+    end_candidacy(rules, state)
+    state.send(heads, AskState(state.now, peer_state_of(rules, state, state.now)))
 
 
 def on_ask_state(rules: Rules, state: Draft, sender: Name, asked: AskState) -> None:
-    state.do(Send(sender, StateReply(asked.round, standing_of(rules, state, state.now))))
+    state.do(Send(sender, StateReply(asked.round, peer_state_of(rules, state, state.now))))
 
 
 def on_state_reply(state: Draft, sender: Name, reply: StateReply) -> None:
@@ -143,7 +143,7 @@ def heads_in_reach(rules: Rules, state: State) -> list[PeerView]:
 
 def is_leaving(peer: PeerView) -> bool:
     """Return whether this peer is drained, or leads and needs a successor, as at a SIGTERM."""
-    says = peer.standing
+    says = peer.peer_state
     return says is not None and (says.drained or (says.role is Role.LEADER and says.declines))
 
 

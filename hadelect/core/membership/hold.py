@@ -119,7 +119,7 @@ def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) ->
     there = [rules.me, *reached(rules, state, state.now)]
     if refusal := refusal_of_absent(rules, asked.absent, there):
         return refusal
-    if theirs := hold.holder != rules.me and state.peer(hold.holder).standing:
+    if theirs := hold.holder != rules.me and state.peer(hold.holder).peer_state:
         there = [name for name in there if name == hold.holder or name in theirs.hears]
     silent = [name for name in rules.electors if name not in there + list(asked.absent)]
     return must_know(rules, silent)
@@ -203,8 +203,8 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
     if left := absent and may_still_run_ms(state, absent):
         return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
     for name in needed(rules, absent):
-        standing = state.peer(name).standing
-        if not is_at_rest(standing, absent) or (standing and standing.config > config.id):
+        peer_state = state.peer(name).peer_state
+        if not is_at_rest(peer_state, absent) or (peer_state and peer_state.config > config.id):
             return f"{name} may still follow a leader: ask again in some seconds"
     alone = with_config(rules, replace(config, now=replace(config.now, hold=hold)))
     return obstacle(alone, state, state.now)
@@ -221,16 +221,16 @@ def needed(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
-def is_at_rest(standing: PeerState | None, absent: tuple[Name, ...]) -> bool:
+def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
     """Whether a member runs nothing, and backs nobody."""
     if (
-        standing is None
-        or standing.role is Role.PRE
-        or standing.leader
-        or set(standing.hears) & set(absent)
+        peer_state is None
+        or peer_state.role is Role.PRE
+        or peer_state.leader
+        or set(peer_state.hears) & set(absent)
     ):
         return False
-    return standing.controllee.state is ControlleeState.STOPPED
+    return peer_state.controllee.state is ControlleeState.STOPPED
 
 
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
@@ -275,9 +275,9 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_it(state: State, begun: LeaderlessHold, name: Name) -> bool:
-    standing = state.peer(name).standing
-    knows = standing is not None and standing.config == begun.config.id
-    return name in begun.holders and knows and is_at_rest(standing, begun.absent)
+    peer_state = state.peer(name).peer_state
+    knows = peer_state is not None and peer_state.config == begun.config.id
+    return name in begun.holders and knows and is_at_rest(peer_state, begun.absent)
 
 
 # --- Ends that no holder writes ---

@@ -35,7 +35,15 @@ from hadelect.core.queries import (
     reaches,
 )
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
-from hadelect.core.state import ConfigChange, Draft, LeaderState, LeaseWish, Offer, PeerView, State
+from hadelect.core.state import (
+    ConfigChange,
+    Draft,
+    LeaderState,
+    LeaseProposal,
+    Offer,
+    PeerView,
+    State,
+)
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import difference, held
@@ -105,10 +113,10 @@ def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]
     voters = now.voters + leaving
     others = tuple([name for name in guests if name not in voters])
     identity = replace(own.identity, members=now.members, witnesses=now.witnesses + leaving)
-    old_seats = dict(zip(before.voters, before.seats, strict=True)) if before else {}
-    seats = now.seats + tuple([old_seats[name] for name in leaving])
+    old_term_offsets = dict(zip(before.voters, before.term_offsets, strict=True)) if before else {}
+    term_offsets = now.term_offsets + tuple([old_term_offsets[name] for name in leaving])
     lists = tuple([electors(own, one) for one in (now, before) if one])
-    changed = replace(own, identity=identity, lists=lists, seats=seats, guests=others)
+    changed = replace(own, identity=identity, lists=lists, term_offsets=term_offsets, guests=others)
     changed = replace(changed, machines=twins.counted_machines(own, config))
     return with_lease(changed, now.lease_ms)
 
@@ -131,27 +139,29 @@ def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
 
 
 def settings_of(rules: Rules) -> PoolSettings:
-    seats = rules.seats or tuple(range(len(rules.voters)))
+    term_offsets = rules.term_offsets or tuple(range(len(rules.voters)))
     members, witnesses = rules.identity.members, rules.identity.witnesses
-    return PoolSettings(members, witnesses, seats, rules.lease_ms, rules.hold, rules.machines)
+    return PoolSettings(
+        members, witnesses, term_offsets, rules.lease_ms, rules.hold, rules.machines
+    )
 
 
 def settings_with(
     config: PoolConfig, members: tuple[Name, ...], witnesses: tuple[Name, ...], lease_ms: Millis
 ) -> PoolSettings:
     """Return the settings with these lists. A member that stays has the same seat as before."""
-    taken = dict(zip(config.now.voters, config.now.seats, strict=True))
+    taken = dict(zip(config.now.voters, config.now.term_offsets, strict=True))
     for name in members + witnesses:
         if name not in taken:
-            taken[name] = seat_for(name, list(taken.values()))
-    seats = tuple([taken[name] for name in members + witnesses])
+            taken[name] = term_offset_for(name, list(taken.values()))
+    term_offsets = tuple([taken[name] for name in members + witnesses])
     hold = config.now.hold
     hold = hold if hold and hold.holder in members else None
     machines = twins.kept(config.now.machines, members + witnesses)
-    return PoolSettings(members, witnesses, seats, lease_ms, hold, machines)
+    return PoolSettings(members, witnesses, term_offsets, lease_ms, hold, machines)
 
 
-def seat_for(name: Name, taken: list[int]) -> int:
+def term_offset_for(name: Name, taken: list[int]) -> int:
     """Return a free seat for a new member. The seat depends on the name, not on who has left.
 
     A removed member may still use its seat: in mode none it leads on beyond a split. If a newcomer
@@ -161,8 +171,8 @@ def seat_for(name: Name, taken: list[int]) -> int:
     """
     half = TERM_STRIDE // 2
     first = half + sum(name.encode()) % half
-    seats: list[int] = [*range(first, TERM_STRIDE), *range(first)]
-    return next(seat for seat in seats if seat not in taken)
+    term_offsets: list[int] = [*range(first, TERM_STRIDE), *range(first)]
+    return next(term_offset for term_offset in term_offsets if term_offset not in taken)
 
 
 def id_of(config: PoolConfig | None) -> ConfigId:
@@ -352,21 +362,21 @@ def fields_of(config: PoolConfig) -> dict[str, str]:
     return {"config": in_words(config), "paused_on": hold.holder if hold and hold.is_pause else ""}
 
 
-def tell_newer(state: Draft, sender: Name, standing: PeerState) -> None:
+def tell_newer(state: Draft, sender: Name, peer_state: PeerState) -> None:
     """A peer that knows an older value gets ours."""
     mine = state.record.config
-    if mine is not None and standing.config < mine.id and state.peer(sender).agrees:
+    if mine is not None and peer_state.config < mine.id and state.peer(sender).agrees:
         state.do(Send(sender, OffersConfig(mine)))
 
 
 # --- A file with another lease proposes it ---
 
 
-def wish_at_start(found: Record | None, lease_ms: Millis) -> LeaseWish | None:
+def lease_proposal_at_start(found: Record | None, lease_ms: Millis) -> LeaseProposal | None:
     """A start with a changed file counts as a reload."""
     if found is None or found.config is None or found.file_lease_ms in (0, lease_ms):
         return None
-    return LeaseWish(lease_ms, found.config.now.lease_ms)
+    return LeaseProposal(lease_ms, found.config.now.lease_ms)
 
 
 def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
@@ -375,22 +385,28 @@ def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
         return
     state.record = replace(state.record, file_lease_ms=new.lease_ms)
     if config := state.record.config:
-        state.lease_wish = LeaseWish(new.lease_ms, config.now.lease_ms)
+        state.lease_proposal = LeaseProposal(new.lease_ms, config.now.lease_ms)
 
 
-def press_for_lease(own: Rules, state: Draft, wish: LeaseWish) -> None:
+def press_for_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
     """Tell the leader, until the pool has this lease or another new one."""
     config, leading = state.record.config, state.leading
-    word = ProposesLease(wish.lease_ms, f"HAD_LEASE_DURATION has changed in the file of {own.me}")
-    if config is None or config.now.lease_ms != wish.instead_of or wish.lease_ms == wish.instead_of:
-        state.lease_wish = None
+    word = ProposesLease(
+        proposal.lease_ms, f"HAD_LEASE_DURATION has changed in the file of {own.me}"
+    )
+    if (
+        config is None
+        or config.now.lease_ms != proposal.instead_of
+        or proposal.lease_ms == proposal.instead_of
+    ):
+        state.lease_proposal = None
     elif leading is not None:
         rules = rules_in_force(own, state)
         if may_begin_change(rules, state):
-            state.lease_wish = None  # One change after the other: now it is its turn.
+            state.lease_proposal = None  # One change after the other: now it is its turn.
             on_proposed_lease(rules, state, word)
-    elif state.leader is not None and state.now - wish.told_at >= own.heartbeat_ms:
-        state.lease_wish = replace(wish, told_at=state.now)
+    elif state.leader is not None and state.now - proposal.told_at >= own.heartbeat_ms:
+        state.lease_proposal = replace(proposal, told_at=state.now)
         state.do(Send(state.leader, word))
 
 
@@ -478,7 +494,7 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
     """Empty if the lock, or a majority of these voters, answers and knows no newer value."""
     mine = id_of(state.record.config)
     there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
-    agree = {rules.me, *(p.name for p in there if p.standing and p.standing.config <= mine)}
+    agree = {rules.me, *(p.name for p in there if p.peer_state and p.peer_state.config <= mine)}
     if rules.uses_lock:
         why = state.peer(LOCK).refused_because
         first = "the file system with HAD_LOCK_FILE must answer first"
@@ -584,8 +600,8 @@ def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
 def go_on(own: Rules, state: Draft) -> None:
     """The next step of a change; called after every event."""
     update_peers(own, state)
-    if state.lease_wish is not None:
-        press_for_lease(own, state, state.lease_wish)
+    if state.lease_proposal is not None:
+        press_for_lease(own, state, state.lease_proposal)
     if state.leading is None or state.leaving is not None:
         return
     if twins.has_news(state) and may_begin_change(rules := rules_in_force(own, state), state):
@@ -629,7 +645,7 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
 
 def is_doubted(state: State, config: PoolConfig) -> bool:
     """Whether somebody has a newer value, which an earlier leader offered."""
-    configs = [peer.standing.config for peer in state.peers if peer.standing]
+    configs = [peer.peer_state.config for peer in state.peers if peer.peer_state]
     return any(config.id < theirs and theirs[0] < state.term for theirs in configs)
 
 

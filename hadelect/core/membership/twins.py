@@ -82,7 +82,7 @@ def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
 
 def has_news(state: State) -> bool:
     """Return whether any member knows of a twin. This is asked after every event."""
-    return any(peer.twin or (peer.standing and peer.standing.twins) for peer in state.peers)
+    return any(peer.twin or (peer.peer_state and peer.peer_state.twins) for peer in state.peers)
 
 
 def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
@@ -104,7 +104,7 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 
 def wanted(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
     """Return the machine that should count under this name, or None if nothing should change."""
-    reports = [p.standing for p in state.peers if p.standing and reaches(rules, p, state.now)]
+    reports = [p.peer_state for p in state.peers if p.peer_state and reaches(rules, p, state.now)]
     if counted is None and any(peer.version and not peer.machine for peer in state.peers):
         return None  # A member of an earlier release would not store it.
     is_reported = any(name in report.twins for report in reports)

@@ -106,7 +106,7 @@ class Fetch:
 
     id: int
     source: Name
-    line: Lineage
+    lineage: Lineage
 
 
 @frozen_struct
@@ -119,9 +119,9 @@ class Install:
     """
 
     id: int
-    line: Lineage
+    lineage: Lineage
     # `save_live` says how to save the live files. They are not saved if they have nothing that
-    # `line` or a saved `held` lacks.
+    # `lineage` or a saved `held` lacks.
     save_live: Save | None = None
     save_held: Save | None = None
     unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
@@ -182,7 +182,7 @@ class Report:
 
 
 @frozen_struct
-class ErrandDone:
+class ActionDone:
     """Answer HAD's Prepare or Flush.
 
     `because` says why the request failed, or what a human should know about its success.
@@ -265,7 +265,7 @@ Effect = (
     | CompareInBackground
     | Announce
     | Report
-    | ErrandDone
+    | ActionDone
     | Waive
     | Answer
     | Persist
@@ -300,7 +300,7 @@ class ReplicationEffectHandler(Protocol):
     def compare(self, effect: CompareInBackground) -> None: ...
     def announce(self, effect: Announce) -> None: ...
     def report(self, effect: Report) -> None: ...
-    def errand_done(self, effect: ErrandDone) -> None: ...
+    def action_done(self, effect: ActionDone) -> None: ...
     def waive(self, effect: Waive) -> None: ...
     def answer(self, effect: Answer) -> None: ...
     def persist(self, effect: Persist) -> None: ...
@@ -321,8 +321,8 @@ def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> N
                 handler.announce(effect)
             case Report():
                 handler.report(effect)
-            case ErrandDone():
-                handler.errand_done(effect)
+            case ActionDone():
+                handler.action_done(effect)
             case Waive():
                 handler.waive(effect)
             case Answer():

@@ -23,14 +23,15 @@ class Advert:
     It is the heartbeat, announces a new version, and confirms that one is installed.
     """
 
-    line: Lineage | None = None  # `line` is the version that the sender holds and serves.
+    lineage: Lineage | None = None  # `lineage` is the version that the sender holds and serves.
     known: Version | None = None  # `known` is the newest version that the sender has ever heard of.
     # `leads` is the term that the sender's member leads, once it has started a scheduler in that
     # term.
     leads: Term = NO_TERM
-    # `sure` means that the sender has compared its files, and nothing newer than `line` is in them.
+    # `sure` means that the sender has compared its files, and nothing newer than `lineage` is in
+    # them.
     sure: bool = False
-    # `age_ms` says how long ago `line` contained all of the leader's state.
+    # `age_ms` says how long ago `lineage` contained all of the leader's state.
     age_ms: Millis = Millis(0)
     # `idle_ms` says for how long the sender has known of no leader. It is 0 while there is a
     # leader.
@@ -38,7 +39,7 @@ class Advert:
     # `highest_foreign` is the term of the last start that the sender knows of, unless the sender's
     # live files have what was written in that term.
     highest_foreign: Term = NO_TERM
-    # `wrote` is the last term that the sender led, if `line` has all writes of that term.
+    # `wrote` is the last term that the sender led, if `lineage` has all writes of that term.
     wrote: Term = NO_TERM
     # `clean` means that the sender leads, and its files were unchanged `age_ms` ago.
     clean: bool = False
@@ -48,7 +49,7 @@ class Advert:
     asks: int = 0
     # `echoes` is the highest `asks` that the sender has had from the receiver on this stream.
     echoes: int = 0
-    # `is_final` means that the scheduler of `leads` or `wrote` is gone, and `line` has all its
+    # `is_final` means that the scheduler of `leads` or `wrote` is gone, and `lineage` has all its
     # writes.
     is_final: bool = False
     # `planned_end` is the sender's last planned stop, as its HAD remembers it. It is NO_TERM while
@@ -111,7 +112,7 @@ class HadGone:
 
 @frozen_struct
 class Prepare:
-    """Prepare the live files for a scheduler of this term. The answer is ErrandDone."""
+    """Prepare the live files for a scheduler of this term. The answer is ActionDone."""
 
     id: int
     term: Term
@@ -121,7 +122,7 @@ class Prepare:
 
 @frozen_struct
 class Flush:
-    """Copy the last writes of the ended scheduler to the successor. The answer is ErrandDone."""
+    """Copy the last writes of the ended scheduler to the successor. The answer is ActionDone."""
 
     id: int
     term: Term
@@ -238,18 +239,18 @@ class TermOpened:
     """This answers OpenTerm. The new version is durable."""
 
     id: int
-    line: Lineage
+    lineage: Lineage
 
 
 @frozen_struct
 class Snapped:
     """This answers Snapshot.
 
-    The new version is durable, and is served from now on. `line` is None if nothing had changed.
+    The new version is durable, and is served from now on. `lineage` is None if nothing had changed.
     """
 
     id: int
-    line: Lineage | None
+    lineage: Lineage | None
     in_use: bool = False  # `in_use` means that a scheduler held the lock when the snapshot began.
     saved: tuple[Saved, ...] = ()
 
@@ -284,7 +285,7 @@ class Restored:
     """This answers Restore. The live files have the wanted content, which is a new version."""
 
     id: int
-    line: Lineage
+    lineage: Lineage
     saved: tuple[Saved, ...] = ()
 
 

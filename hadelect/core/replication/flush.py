@@ -4,8 +4,8 @@ HAD waits for the answer for at most REPLICATION_FLUSH_TIMEOUT.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines, provenance
-from hadelect.core.replication.effects import ErrandDone, Matter
+from hadelect.core.replication import lineages, provenance
+from hadelect.core.replication.effects import ActionDone, Matter
 from hadelect.core.replication.events import Flush
 from hadelect.core.replication.state import Draft, Flushing, ReplicationRules, State
 from hadelect.core.vocabulary import Name
@@ -33,12 +33,12 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
         where = flushing.successor or "another member"
         state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
     state.had = replace(state.had, flushing=None)
-    state.do(ErrandDone(flushing.id, ok=not outcome, because=outcome))
+    state.do(ActionDone(flushing.id, ok=not outcome, because=outcome))
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
     """Return why the Flush has failed, or "" if it is done, or None while it goes on."""
-    if not lines.may_write(state, flushing.term):
+    if not lineages.may_write(state, flushing.term):
         return f"here is {state.version} of a later leadership: nothing is taken"
     lasted, wanted = state.now - flushing.since, flushing.successor
     if not flushing.snapped:
@@ -72,6 +72,6 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
     """Return whether `wanted` is in reach and holds our version. None stands for any member."""
     return any(
-        line is not None and line.version == state.version and wanted in {None, peer.name}
-        for peer, line in lines.reachable(rules, state)
+        lineage is not None and lineage.version == state.version and wanted in {None, peer.name}
+        for peer, lineage in lineages.reachable(rules, state)
     )

@@ -41,13 +41,13 @@ def adopt_end_of_leadership(
     rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
 ) -> None:
     """Take a peer's time for the end of the last leadership, if we saw none or an earlier one."""
-    ours = state.leadership
+    ours = state.writer
     if state.had.update.is_certain or ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:
         return
-    versions = (advert.known, advert.line.version if advert.line else None)
+    versions = (advert.known, advert.lineage.version if advert.lineage else None)
     known = (advert.highest_foreign, advert.wrote, *[one.term for one in versions if one])
     if max(advert.leads, *known) < state.terms.last_start:
         return  # It speaks of an earlier leadership.
     at = Millis(state.now - advert.idle_ms - late_ms)
     if not ours.end_seen or at > ours.lost_at + rules.slow_beat_ms:
-        state.leadership = replace(ours, lost_at=at, end_seen=advert.idle_ms > 0)
+        state.writer = replace(ours, lost_at=at, end_seen=advert.idle_ms > 0)

@@ -22,7 +22,7 @@ What other members pass on counts only where no mark is certain (hearsay.py).
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import hearsay, lines, provenance, terms
+from hadelect.core.replication import hearsay, lineages, provenance, terms
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Found
 from hadelect.core.replication.records import (
     LONG_AGO,
@@ -33,7 +33,7 @@ from hadelect.core.replication.records import (
     shifted,
     with_match,
 )
-from hadelect.core.replication.state import Claim, Draft, Peer, ReplicationRules, Source, State
+from hadelect.core.replication.state import Draft, LagProof, Peer, ReplicationRules, Source, State
 from hadelect.core.replication.versions import (
     Lineage,
     TermEnd,
@@ -44,7 +44,7 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.core.vocabulary import NO_TERM, Millis
 
-CLAIMS_KEPT = 32
+PROOFS_KEPT = 32
 FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0.
 
 
@@ -114,8 +114,8 @@ def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
 
     It is ruled out if the voters say so, if we saw the last one end, or if we reach all peers.
     """
-    is_known = state.had.update.is_certain or state.leadership.end_seen
-    return is_known or not lines.unreachable(rules, state)
+    is_known = state.had.update.is_certain or state.writer.end_seen
+    return is_known or not lineages.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
@@ -131,7 +131,7 @@ def follows_idle_leader(state: State) -> bool:
     leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
     advert = peer.advert if peer else None
-    if advert is None or not advert.clean or advert.line != state.held:
+    if advert is None or not advert.clean or advert.lineage != state.held:
         return False
     return state.now < current_as_of(state) + FRESH_MS
 
@@ -143,15 +143,15 @@ def age_ms(state: State) -> Millis:
     return bounded(state.now - current_as_of(state))
 
 
-def parted_ms(rules: ReplicationRules, state: State, line: Lineage) -> Millis:
-    """Return how long ago a version that `line` contains last had all of our state."""
-    ends = (*line.ends, line.end)
+def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis:
+    """Return how long ago a version that `lineage` contains last had all of our state."""
+    ends = (*lineage.ends, lineage.end)
     times = [
         match.current_until
         for match in state.lag.matches
         if match.holds is not None and is_on_the_way(match.holds, ends)
     ]
-    if line == state.held:
+    if lineage == state.held:
         times.append(state.lag.match(rules.me).copied_until)
     return bounded(state.now - max(times, default=LONG_AGO))
 
@@ -229,7 +229,7 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
     if not provenance.are_ours(state) or until <= mine.copied_until:
         return
     state.lag = with_match(state.lag, replace(mine, copied_until=until))
-    at = until if state.writes else min(until, state.leadership.own_end)
+    at = until if state.writes else min(until, state.writer.own_end)
     if confirmed.term == state.provenance.term and at > confirmed.at:
         state.lag = replace(state.lag, confirmed=Confirmation(at, confirmed.term))
 
@@ -245,9 +245,9 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
     state.lag = with_match(record, old.match(rules.me))
 
 
-def on_restored(rules: ReplicationRules, state: Draft, line: Lineage) -> None:
+def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None:
     """Note that this version is current now, because an operator has made it the state."""
-    term = line.version.term
+    term = lineage.version.term
     on_break_taken(rules, state)
     mine = replace(state.lag.match(rules.me), led=term, copied_until=state.now)
     record = LagRecord(Confirmation(state.now, term), matches=state.lag.matches)
@@ -264,64 +264,66 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
     """
     late_ms = extra_delay(peer, advert, state.now)
     hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
-    if advert.line is None:
+    if advert.lineage is None:
         return
-    claim = claim_of(state, peer, advert, advert.line, Millis(state.now - late_ms))
-    if is_held(state, claim.line):
-        apply(state, claim)
+    proof = proof_of(state, peer, advert, advert.lineage, Millis(state.now - late_ms))
+    if is_held(state, proof.lineage):
+        apply(state, proof)
         return
-    others = [one for one in state.claims if one.peer != claim.peer or one.line != claim.line]
-    state.claims = (*others, claim)[-CLAIMS_KEPT:]
+    others = [one for one in state.proofs if one.peer != proof.peer or one.lineage != proof.lineage]
+    state.proofs = (*others, proof)[-PROOFS_KEPT:]
 
 
-def claim_of(state: State, peer: Peer, advert: Advert, line: Lineage, sent_at: Millis) -> Claim:
-    """Return what the advert proves about `line`, and on whose word."""
+def proof_of(
+    state: State, peer: Peer, advert: Advert, lineage: Lineage, sent_at: Millis
+) -> LagProof:
+    """Return what the advert proves about `lineage`, and on whose word."""
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
         source = Source.FINAL if advert.is_final else Source.LEADER
-        return Claim(peer.name, line, current_at, current_at, advert.leads, source)
+        return LagProof(peer.name, lineage, current_at, current_at, advert.leads, source)
     heard_of = (
         NO_TERM if advert.highest_foreign == state.terms.unstarted else advert.highest_foreign
     )
     if advert.wrote and advert.wrote >= max(state.terms.last_start, heard_of):
         source = Source.FINAL if advert.is_final else Source.LAST_LEADER
-        return Claim(peer.name, line, sent_at, sent_at, advert.wrote, source)
-    complete_at = sent_at if advert.sure and not has_lost_store(state, peer, line) else LONG_AGO
-    knows = max(advert.highest_foreign, line.version.term)
-    return Claim(peer.name, line, complete_at, current_at, knows, Source.HEARSAY)
+        return LagProof(peer.name, lineage, sent_at, sent_at, advert.wrote, source)
+    complete_at = sent_at if advert.sure and not has_lost_store(state, peer, lineage) else LONG_AGO
+    knows = max(advert.highest_foreign, lineage.version.term)
+    return LagProof(peer.name, lineage, complete_at, current_at, knows, Source.HEARSAY)
 
 
-def has_lost_store(state: State, peer: Peer, line: Lineage) -> bool:
+def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
     """Return whether the peer lacks a version that it took itself.
 
     Then its copy says nothing about what its scheduler had.
     """
     known = state.known
     is_peers = known is not None and known.term == state.lag.match(peer.name).led
-    return is_peers and newer(known, line.version)
+    return is_peers and newer(known, lineage.version)
 
 
-def is_held(state: State, line: Lineage) -> bool:
-    """Return whether the held version has all of `line`.
+def is_held(state: State, lineage: Lineage) -> bool:
+    """Return whether the held version has all of `lineage`.
 
-    After a break it may have nothing of `line`.
+    After a break it may have nothing of `lineage`.
     """
-    return state.held is not None and continues(state.held, line)
+    return state.held is not None and continues(state.held, lineage)
 
 
-def apply(state: Draft, claim: Claim) -> None:
-    record, match = state.lag, state.lag.match(claim.peer)
-    match = replace(match, copied_until=max(match.copied_until, claim.complete_at))
+def apply(state: Draft, proof: LagProof) -> None:
+    record, match = state.lag, state.lag.match(proof.peer)
+    match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
     ours = max(state.provenance.term, state.version.term if state.version else NO_TERM)
-    if claim.knows == ours and claim.current_at > match.current_until:  # Not of another line.
-        match = replace(match, holds=claim.line.end, current_until=claim.current_at)
+    if proof.knows == ours and proof.current_at > match.current_until:  # Not of another line.
+        match = replace(match, holds=proof.lineage.end, current_until=proof.current_at)
     state.lag = record = with_match(record, match)
     if state.writes:
         return
-    new = Confirmation(claim.current_at, claim.knows, claim.source is Source.FINAL)
-    if claim.source is Source.HEARSAY:
+    new = Confirmation(proof.current_at, proof.knows, proof.source is Source.FINAL)
+    if proof.source is Source.HEARSAY:
         hearsay.on_vouched(state, new, current_as_of(state))
-    elif claim.source is Source.LEADER:
+    elif proof.source is Source.LEADER:
         state.lag = replace(record, confirmed=later(record.confirmed, new))
     else:
         state.lag = replace(record, left=later(record.left, new))
@@ -342,12 +344,12 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
     """
     if not continues_last:
         state.lag = without_times(state.lag)
-    claims, state.claims = state.claims, ()
-    for claim in claims:
-        if is_held(state, claim.line):
-            apply(state, claim)
+    proofs, state.proofs = state.proofs, ()
+    for proof in proofs:
+        if is_held(state, proof.lineage):
+            apply(state, proof)
         else:
-            state.claims += (claim,)
+            state.proofs += (proof,)
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:

@@ -7,7 +7,7 @@ leader since their own start.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines
+from hadelect.core.replication import lag, lineages
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.records import LONG_AGO
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
@@ -21,13 +21,13 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
     The lag grows meanwhile. So the wait also ends shortly before a start would need that consent.
     """
     term = state.terms.last_start
-    last = state.peer(Name(lines.leader_of(rules, term)))
+    last = state.peer(Name(lineages.leader_of(rules, term)))
     if last is None or term <= state.provenance.term or not may_bring_more(rules, state, last):
         return None
     if lag.has_final_version(state):
         return None
     # A member that saw that leadership end has had the chance to get its last writes.
-    settled = state.leadership.end_seen or state.consent.loss or state.shares_with or state.writes
+    settled = state.writer.end_seen or state.consent.loss or state.shares_with or state.writes
     is_getting_old = lag.lag_ms(rules, state) + rules.silent_ms > rules.max_lag_ms
     over = state.now >= state.began + rules.flush_ms or is_getting_old
     return None if settled or over else last.name

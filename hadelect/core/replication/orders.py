@@ -5,7 +5,7 @@ from hadelect.core.replication import lag, verdict
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.replication.state import Consent, Draft, ReplicationRules, Role, State
+from hadelect.core.replication.state import Activity, Consent, Draft, ReplicationRules, State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import NO_TERM
 
@@ -21,10 +21,10 @@ def on_accept(state: Draft, asked: Accept) -> None:
         words = f"the last writes of term {state.unflushed} are given up: {asked.because}"
         state.warn(Matter.OPERATOR, words)
         state.unflushed = NO_TERM
-        if state.leadership.exists:  # No start waits, so the operator has meant only the warning.
+        if state.writer.exists:  # No start waits, so the operator has meant only the warning.
             state.do(Answer(asked.id, ok=True, text=words))
             return
-    if state.role is Role.WRITING and not asked.unsaved:
+    if state.activity is Activity.WRITING and not asked.unsaved:
         words = "consent applies only to a start, but a scheduler runs here"
         state.do(Answer(asked.id, ok=False, text=words + verdict.how_to_go_on(state)))
         return
@@ -70,11 +70,11 @@ def _ask_had() -> str:
 
 def restore_refusal(state: State, remedy: str) -> str:
     """Return why a restore may not make the next version here, or "" if it may."""
-    if state.restoring is not None or state.role in {Role.PREPARING, Role.FLUSHING}:
+    if state.restoring is not None or state.activity in {Activity.PREPARING, Activity.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
-    if state.role is Role.WRITING:
+    if state.activity is Activity.WRITING:
         return f"the scheduler runs on these files: {remedy}"
-    follows = state.leadership.exists and not state.leads
+    follows = state.writer.exists and not state.leads
     return f"another member leads: {remedy}" if follows else ""
 
 
@@ -87,12 +87,12 @@ def drop_waiting_restore(state: Draft) -> None:
 
 def check_waiting_restore(state: Draft) -> None:
     """Fail a waiting restore if another member leads. A new daemon may learn that only now."""
-    if state.leadership.exists and not state.leads:
+    if state.writer.exists and not state.leads:
         drop_waiting_restore(state)
 
 
 def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
-    asked, version = state.restoring, event.line.version
+    asked, version = state.restoring, event.lineage.version
     assert asked is not None
     what = "the files here are adopted" if asked.source is None else f"{asked.source} is restored"
     words = f"{what}, as {version}: {asked.because}"
@@ -102,11 +102,11 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     state.warn(Matter.OPERATOR, words, version)
     state.do(Answer(asked.id, ok=True, text=words))
     state.restoring, state.received = None, None
-    if state.role is Role.WRITING:  # The scheduler has started since.
+    if state.activity is Activity.WRITING:  # The scheduler has started since.
         state.provenance = replace(state.provenance, gap=None)
     else:
         state.provenance = Provenance(version.term, Phase.ENDED)
-        lag.on_restored(rules, state, event.line)
+        lag.on_restored(rules, state, event.lineage)
 
 
 def on_restore_failed(state: Draft, because: str) -> None:

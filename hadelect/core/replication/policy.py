@@ -20,7 +20,7 @@ from hadelect.core.replication import (
     flush,
     lag,
     late_leader,
-    lines,
+    lineages,
     orders,
     prepare,
     provenance,
@@ -31,7 +31,7 @@ from hadelect.core.replication import (
     verdict,
     work,
 )
-from hadelect.core.replication.effects import ErrandDone, Matter
+from hadelect.core.replication.effects import ActionDone, Matter
 from hadelect.core.replication.events import (
     Accept,
     Advert,
@@ -63,17 +63,17 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.records import LONG_AGO, Phase, Provenance
 from hadelect.core.replication.state import (
+    Activity,
     Decision,
     Draft,
     Had,
-    Leadership,
     Live,
     Peer,
     ReplicationRules,
-    Role,
     Sent,
     State,
     Terms,
+    Writer,
 )
 from hadelect.core.replication.versions import conflicting, newer, newest
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
@@ -100,7 +100,7 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
         unflushed=found.unflushed,
         live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
-        leadership=Leadership(lost_at=now),
+        writer=Writer(lost_at=now),
         sent=Sent(provenance=found.provenance),
     )
     return go_on(rules, state)
@@ -137,7 +137,7 @@ def go_on(rules: ReplicationRules, state: Draft) -> Decision:
     work.begin_next(rules, state)
     reports.send_reports(rules, state)
     # HAD acts on an answer at once, so it must have the report of this step before.
-    state.effects = tuple(sorted(state.effects, key=lambda effect: type(effect) is ErrandDone))
+    state.effects = tuple(sorted(state.effects, key=lambda effect: type(effect) is ActionDone))
     return state.decision()
 
 
@@ -177,7 +177,7 @@ def on_set_up_changed(
             due = Millis(min(state.live.look_due, state.now + rules.interval_ms))
             state.live = replace(state.live, look_due=due)
             state.peers = tuple([state.peer(name) or Peer(name) for name in rules.peers])
-            terms.update_leadership(state)
+            terms.update_writer(state)
         case SharesFiles():
             state.shares_with = event.peers
         case Warned():
@@ -233,7 +233,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         refused=before.refused if same else "",
     )
     terms.on_leader_update(rules, state, before.update)
-    terms.update_leadership(state)
+    terms.update_writer(state)
     if state.writes and not (wrote and same):
         on_leadership_began(rules, state)
     elif state.writes and before.update.stopped and not update.stopped and not state.had.flushed:
@@ -244,7 +244,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         and (not state.writes or update.stopped > before.update.stopped)
     ):
         on_controllee_ended(state)
-    if state.role is Role.WRITING and update.leaving:
+    if state.activity is Activity.WRITING and update.leaving:
         provenance.on_stop_begun(state)
     if wrote and not state.writes:
         words = f"takes no more versions under term {before.update.term}"
@@ -272,7 +272,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     state.live = replace(state.live, look_due=due)
     reports.note_at_once(rules, state)  # After a power cut, it tells how old the version is.
     words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
-    if not lines.may_write(state, term):
+    if not lineages.may_write(state, term):
         words = verdict.later_state_problem(state)
     state.tell(Matter.ROLE, words, state.version)
     if lost:  # HAD decided before it could hear of that one.
@@ -293,12 +293,12 @@ def on_controllee_ended(state: Draft) -> None:
 
     They are taken without a backoff: until then, anybody's changes would pass for its own.
     """
-    state.leadership = replace(state.leadership, own_end=state.now)
+    state.writer = replace(state.writer, own_end=state.now)
     state.job = replace(state.job, again_at=state.now)
     if state.shares_with and not state.writes:
         state.provenance = Provenance()
     elif state.provenance.phase is Phase.RUNNING:
-        looked = lines.may_write(state, state.provenance.term)
+        looked = lineages.may_write(state, state.provenance.term)
         state.live = replace(
             state.live, looked=looked, dirty=True, due=True, touched=True, missing=""
         )
@@ -314,7 +314,7 @@ def on_changed(state: Draft, event: Changed) -> None:
     start.
     """
     live = state.live
-    looked = live.looked and state.role is Role.WRITING
+    looked = live.looked and state.activity is Activity.WRITING
     due = live.due or event.settled
     state.live = replace(live, looked=looked, dirty=True, due=due, touched=True)
 
@@ -364,7 +364,7 @@ def on_stream_changed(state: Draft, event: PeerUp | PeerDown) -> None:
     else:
         gone = replace(peer, up=False, advert=None, owed=False, avoid_until=LONG_AGO, failures=0)
         state.update_peer(replace(gone, trouble=event.because or "the connection closed"))
-    terms.update_leadership(state)
+    terms.update_writer(state)
 
 
 def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
@@ -372,7 +372,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     if peer is None or not peer.up:
         return
     advert = with_our_origin(state, advert)
-    is_news = peer.advert is None or peer.advert.line != advert.line
+    is_news = peer.advert is None or peer.advert.lineage != advert.lineage
     peer = replace(
         peer,
         advert=advert,
@@ -383,7 +383,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
         avoid_until=LONG_AGO if is_news else peer.avoid_until,  # Another version had failed.
     )
     state.update_peer(peer)
-    terms.update_leadership(state)
+    terms.update_writer(state)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     unflushed.on_advert(rules, state, peer.name, advert)
@@ -393,15 +393,20 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
 
 def with_our_origin(state: State, advert: Advert) -> Advert:
     """Make a peer's line equal to ours if only an earlier release has dropped the origin of one."""
-    held, line = state.held, advert.line
-    if held is None or line is None or line.origin == held.origin or line.version != held.version:
+    held, lineage = state.held, advert.lineage
+    if (
+        held is None
+        or lineage is None
+        or lineage.origin == held.origin
+        or lineage.version != held.version
+    ):
         return advert
-    return replace(advert, line=replace(line, origin=held.origin))
+    return replace(advert, lineage=replace(lineage, origin=held.origin))
 
 
 def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
     """Warn if a peer has our version number with other content. Then a store was lost."""
-    version = advert.line.version if advert.line else None
+    version = advert.lineage.version if advert.lineage else None
     if not conflicting(version, state.version):
         return
     words = f"{peer.name} has another state {version} than ours: a store was lost or tampered with"

@@ -12,8 +12,8 @@ If our copy is ready and nothing newer is known, the permit is given at once. Ot
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, terms, work
-from hadelect.core.replication.effects import ErrandDone, Fetch, Matter, Waive
+from hadelect.core.replication import lag, lineages, provenance, terms, work
+from hadelect.core.replication.effects import ActionDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import (
@@ -61,7 +61,7 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
     last_leader = rules.leader_of(state.terms.last_start)
     return not any(
         peer.name == last_leader and peer.advert and not (peer.advert.sure or peer.advert.leads)
-        for peer, _ in lines.reachable(rules, state)
+        for peer, _ in lineages.reachable(rules, state)
     )
 
 
@@ -93,17 +93,17 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    line, holder = lines.best(rules, state, preparing.without)
+    lineage, holder = lineages.best(rules, state, preparing.without)
     got = state.received
-    theirs = state.writes and line != state.held  # A leader never changes to another line.
-    if got and not state.writes and newer(got.version, line.version if line else None):
+    theirs = state.writes and lineage != state.held  # A leader never changes to another line.
+    if got and not state.writes and newer(got.version, lineage.version if lineage else None):
         work.begin(state, work.install(rules, state, got))  # Its sender is gone.
-    elif line is None or holder is None or theirs:
+    elif lineage is None or holder is None or theirs:
         start_on_ours(rules, state, preparing)
-    elif got == line:
-        work.begin(state, work.install(rules, state, line))
+    elif got == lineage:
+        work.begin(state, work.install(rules, state, lineage))
     else:
-        work.begin(state, work.fetch(holder.name, line))
+        work.begin(state, work.fetch(holder.name, lineage))
 
 
 def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
@@ -112,16 +112,16 @@ def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Prepa
     if not isinstance(doing, Fetch):
         return
     source = state.peer(doing.source)
-    line, _ = lines.best(rules, state, preparing.without)
-    if source is None or not source.up or line != doing.line:
+    lineage, _ = lineages.best(rules, state, preparing.without)
+    if source is None or not source.up or lineage != doing.lineage:
         work.cancel(state)
 
 
 def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
     if state.now >= preparing.until:
         return False
-    line, _ = lines.best(rules, state, preparing.without)
-    here = newest([line.version if line else None, lines.received_version(state)])
+    lineage, _ = lineages.best(rules, state, preparing.without)
+    here = newest([lineage.version if lineage else None, lineages.received_version(state)])
     lacks = here is None or newer(state.known, here) or here.term < terms.foreign_term(state)
     young = state.now < state.began + rules.young_ms
     return any(
@@ -182,9 +182,9 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
         if preparing.without:
             tried = ", ".join(dict.fromkeys(preparing.without))
             return f"state {state.known} could not be had from {tried}: {preparing.because}"
-        wrote = lines.leader_of(rules, state.known.term)
+        wrote = lineages.leader_of(rules, state.known.term)
         return f"state {state.known}, which {wrote} wrote, is out of reach, {ours}"
-    last = lines.leader_of(rules, state.terms.last_start)
+    last = lineages.leader_of(rules, state.terms.last_start)
     if state.held is None:
         may_start = may_start_without_copy(rules, state)
         return "" if may_start else f"{last} has run a scheduler on the pool's state, and {ours}"
@@ -203,7 +203,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     It names the last leader if that member is away, and otherwise all absent members.
     """
     away = [peer.name for peer in state.peers if not peer.up]
-    last = lines.leader_of(rules, state.terms.last_start)
+    last = lineages.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
     back = f"bring {who} back, or " if who else ""
     if not who and last in rules.peers:  # Its replication daemon runs, so its HAD may be back soon.
@@ -238,7 +238,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
     lag.on_permitted(rules, state)
     state.live = replace(state.live, checked_at=state.now)
     state.tell(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
-    state.do(ErrandDone(request, ok=True, because=because))
+    state.do(ActionDone(request, ok=True, because=because))
 
 
 def start_unrepaired(state: Draft) -> str:
@@ -265,4 +265,4 @@ def refuse_prepare(state: Draft, preparing: Preparing, because: str) -> None:
         state.warn(Matter.REFUSED, because, state.known)
     state.had = replace(state.had, preparing=None, refused=because)
     state.job = replace(state.job, failures=0, again_at=state.now)
-    state.do(ErrandDone(preparing.id, ok=False, because=because))
+    state.do(ActionDone(preparing.id, ok=False, because=because))

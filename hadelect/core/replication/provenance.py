@@ -12,10 +12,10 @@ A start leads to RUNNING from every phase, and another member's version to COPY.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines
+from hadelect.core.replication import lineages
 from hadelect.core.replication.events import UNKNOWN_MS, Found, Scanned
 from hadelect.core.replication.records import LagRecord, Phase, Provenance
-from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
+from hadelect.core.replication.state import Activity, Draft, ReplicationRules, State
 from hadelect.core.replication.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
@@ -52,7 +52,7 @@ def has_unsaved_writes(state: State) -> bool:
     """
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
-    ours = are_ours(state) and lines.may_write(state, term) and not overtaken
+    ours = are_ours(state) and lineages.may_write(state, term) and not overtaken
     return ours and live.looked and live.dirty and not live.missing
 
 
@@ -157,7 +157,7 @@ def on_scanned(state: Draft, event: Scanned) -> None:
     if record.phase is Phase.COPY:
         on_copy_looked(state, event)
     elif event.other_directory:
-        if state.role is Role.WRITING:  # The scheduler writes there, too.
+        if state.activity is Activity.WRITING:  # The scheduler writes there, too.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
     elif event.missing and not is_emptied_by_cut(state, event):
         on_missing(state)
@@ -176,7 +176,7 @@ def on_copy_looked(state: Draft, event: Scanned) -> None:
     """
     if event.in_use:
         return
-    edited = state.role is Role.ELECTED and state.held and event.dirty and not event.missing
+    edited = state.activity is Activity.ELECTED and state.held and event.dirty and not event.missing
     state.provenance = replace(state.provenance, gap=BreakCause.EDITED if edited else None)
 
 
@@ -235,7 +235,7 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
     record, phase = state.provenance, Phase.ENDED
     if record.phase is Phase.COPY:
         return
-    if state.role is Role.WRITING or (in_use and record.phase is Phase.RUNNING):
+    if state.activity is Activity.WRITING or (in_use and record.phase is Phase.RUNNING):
         phase = Phase.RUNNING
     elif record.phase is Phase.EDITED and (record.gap is None or new_version):
         phase = Phase.ENDED if record.gap is BreakCause.POWER_CUT else Phase.EDITED
@@ -245,17 +245,17 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
 def on_snapshot_failed(state: Draft) -> None:
     """Note that we can no longer tell the last writes of our ended scheduler from other changes."""
     record = state.provenance
-    if record.phase is Phase.RUNNING and state.role is not Role.WRITING:
+    if record.phase is Phase.RUNNING and state.activity is not Activity.WRITING:
         state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
 
 
-def on_installed(state: Draft, line: Lineage) -> None:
-    """Note that `line` has replaced the live files. `held` is still the version before it."""
+def on_installed(state: Draft, lineage: Lineage) -> None:
+    """Note that `lineage` has replaced the live files. `held` is still the version before it."""
     record = state.provenance
     if state.writes:  # A repair, or the scheduler has started since.
-        phase = Phase.RUNNING if state.role is Role.WRITING else Phase.ENDED
+        phase = Phase.RUNNING if state.activity is Activity.WRITING else Phase.ENDED
         state.provenance = Provenance(state.had.update.term, phase)
-    elif line != state.held or record.phase in {Phase.COPY, Phase.RUNNING} or are_remains(state):
+    elif lineage != state.held or record.phase in {Phase.COPY, Phase.RUNNING} or are_remains(state):
         state.provenance = Provenance()  # The last writes of our own scheduler are not in it.
     else:
         state.provenance = Provenance(record.term, Phase.ENDED)

@@ -7,7 +7,7 @@
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, terms, unflushed
+from hadelect.core.replication import lag, lineages, provenance, terms, unflushed
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
@@ -61,7 +61,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     is_spent = mark is not None and mark.term >= record.term
     is_over = complete and is_spent and record.phase is not Phase.RUNNING
     return Advert(
-        line=state.held,
+        lineage=state.held,
         known=state.known,
         leads=state.had.update.term if state.writes else NO_TERM,
         sure=sure,
@@ -90,7 +90,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         lag.lag_ms(rules, state),
         problem,
         led=state.had.update.term,
-        unreachable=lines.unreachable(rules, state),
+        unreachable=lineages.unreachable(rules, state),
         warnings=tuple([text for one in warned if one.shown for text in one.texts]),
         fetched_percent=state.job.percent,
         forgotten_term=forgotten_term(rules, state),
@@ -124,9 +124,9 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
     is_time = state.now >= state.sent.report_due
     if (new.lag_ms == 0) != (old.lag_ms == 0):
         return True
-    if state.leadership.exists and not state.writes:
+    if state.writer.exists and not state.writes:
         return is_time
-    return new != old and (is_time or state.now == state.leadership.lost_at)
+    return new != old and (is_time or state.now == state.writer.lost_at)
 
 
 # --- To our next run ---

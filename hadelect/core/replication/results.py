@@ -3,7 +3,7 @@
 from typing import assert_never
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, orders, provenance, reports, terms
+from hadelect.core.replication import lag, lineages, orders, provenance, reports, terms
 from hadelect.core.replication.effects import (
     Fetch,
     Install,
@@ -26,7 +26,7 @@ from hadelect.core.replication.events import (
     TermOpened,
 )
 from hadelect.core.replication.records import LONG_AGO, Phase
-from hadelect.core.replication.state import Draft, Live, ReplicationRules, Role
+from hadelect.core.replication.state import Activity, Draft, Live, ReplicationRules
 from hadelect.core.replication.versions import BreakCause, Lineage, continues, newer
 from hadelect.core.replication.work import MOST_SAVES, backoff
 from hadelect.core.texts.pool_name import HADELECT
@@ -54,7 +54,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
         case Scanned():
             on_scanned(rules, state, event)
         case TermOpened():
-            on_version_taken(state, event.line)
+            on_version_taken(state, event.lineage)
         case Snapped():
             assert isinstance(work, Snapshot)
             on_snapped(rules, state, work, event)
@@ -65,10 +65,10 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
             assert isinstance(work, Install)
             on_installed(rules, state, work, event)
         case Restored():
-            hold(state, event.line)
+            hold(state, event.lineage)
             on_switched(state, event.saved)
             orders.on_restored(rules, state, event)
-            terms.on_started(rules, state, event.line.version.term)
+            terms.on_started(rules, state, event.lineage.version.term)
         case Failed():
             on_failed(rules, state, work, event)
         case _:
@@ -81,7 +81,7 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
     A write during the Scan may or may not be in the result. Only a leader can go on without knowing
     that.
     """
-    old, writing = state.live, state.role is Role.WRITING
+    old, writing = state.live, state.activity is Activity.WRITING
     if event.dirty or not old.touched:
         provenance.on_scanned(state, event)
     dirty = event.dirty or old.touched
@@ -105,7 +105,11 @@ def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
 
     We must see its end to know who made later changes.
     """
-    if state.provenance.phase is Phase.RUNNING and state.role is not Role.WRITING and state.clean:
+    if (
+        state.provenance.phase is Phase.RUNNING
+        and state.activity is not Activity.WRITING
+        and state.clean
+    ):
         due = min(state.live.look_due, state.now + rules.slow_beat_ms)
         state.live = replace(state.live, look_due=Millis(due))
 
@@ -113,12 +117,12 @@ def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
 def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Snapped) -> None:
     old, had = state.live, state.had
     look_due = Millis(state.now + rules.interval_ms) if work.full else old.look_due
-    looked = state.role is Role.WRITING or not old.touched
+    looked = state.activity is Activity.WRITING or not old.touched
     state.live = Live(looked, old.touched, old.due, checked_at=old.checked_at, look_due=look_due)
-    state.live = replace(state.live, idle=old.idle and event.line is None)
+    state.live = replace(state.live, idle=old.idle and event.lineage is None)
     if work.gap is state.provenance.gap:  # Otherwise the break is still to come.
         in_use = event.in_use or not work.full
-        provenance.on_all_taken(state, in_use=in_use, new_version=event.line is not None)
+        provenance.on_all_taken(state, in_use=in_use, new_version=event.lineage is not None)
     lag.on_taken(
         rules, state, state.job.covers if old.touched else max(state.job.covers, old.checked_at)
     )
@@ -128,22 +132,22 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
     if had.flushing is not None and event.id > had.flushing.before:
         state.had = replace(state.had, flushing=replace(had.flushing, snapped=True), flushed=True)
     tell_of_saved(state, event.saved)
-    if event.line is not None:
-        if not continues(event.line, state.held):
+    if event.lineage is not None:
+        if not continues(event.lineage, state.held):
             lag.on_break_taken(rules, state)
             reports.note_at_once(rules, state)
-        on_version_taken(state, event.line)
+        on_version_taken(state, event.lineage)
 
 
-def on_version_taken(state: Draft, line: Lineage) -> None:
-    state.tell(Matter.VERSION, f"version {line.version} is taken", line.version)
-    hold(state, line)
+def on_version_taken(state: Draft, lineage: Lineage) -> None:
+    state.tell(Matter.VERSION, f"version {lineage.version} is taken", lineage.version)
+    hold(state, lineage)
 
 
-def hold(state: Draft, line: Lineage) -> None:
-    state.held, state.torn = line, False
+def hold(state: Draft, lineage: Lineage) -> None:
+    state.held, state.torn = lineage, False
     state.job = replace(state.job, whole=None)
-    lines.learn_version(state, line.version)
+    lineages.learn_version(state, lineage.version)
 
 
 def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
@@ -158,7 +162,7 @@ def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
 
 
 def on_fetched(state: Draft, work: Fetch) -> None:
-    state.received = work.line
+    state.received = work.lineage
     if state.torn:  # The repair need not wait for the backoff.
         state.job = replace(state.job, again_at=state.now)
     if source := state.peer(work.source):  # Else it was removed from the pool meanwhile.
@@ -168,27 +172,27 @@ def on_fetched(state: Draft, work: Fetch) -> None:
 def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
     """Note that the live files were switched, and so equalled the held version a moment ago."""
     old = state.live
-    looked = state.role is Role.WRITING or not old.touched
+    looked = state.activity is Activity.WRITING or not old.touched
     at = max(old.checked_at, state.job.since)
     state.live = Live(looked, old.touched, old.touched, checked_at=at, look_due=old.look_due)
     tell_of_saved(state, saved)
 
 
 def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: Installed) -> None:
-    line, continues_last = work.line, continues(work.line, state.held)
+    lineage, continues_last = work.lineage, continues(work.lineage, state.held)
     if event.saved:
         state.job = replace(state.job, saved_at=(*state.job.saved_at, state.now)[-MOST_SAVES:])
-    if not newer(state.known, line.version):  # Nothing is missing: nothing to consent to.
+    if not newer(state.known, lineage.version):  # Nothing is missing: nothing to consent to.
         state.consent = replace(state.consent, loss="", empty="")
-    provenance.on_installed(state, line)
-    terms.on_started(rules, state, line.version.term)
+    provenance.on_installed(state, lineage)
+    terms.on_started(rules, state, lineage.version.term)
     state.received = None
-    hold(state, line)
+    hold(state, lineage)
     on_switched(state, event.saved)
     lag.on_installed(state, continues_last=continues_last)
     if not continues_last:  # The stored lag is about the line that is gone.
         reports.note_at_once(rules, state)
-    state.tell(Matter.INSTALLED, f"version {line.version} is installed", line.version)
+    state.tell(Matter.INSTALLED, f"version {lineage.version} is installed", lineage.version)
 
 
 # --- Failures ---
@@ -230,12 +234,12 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
         state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
-        after_end = LONG_AGO < state.leadership.own_end <= state.job.since
+        after_end = LONG_AGO < state.writer.own_end <= state.job.since
         if after_end or event.failure is not Failure.UNSTABLE:  # Else our scheduler may still run.
             provenance.on_snapshot_failed(state)
     elif isinstance(work, Install) and event.failure is Failure.GONE:
-        state.torn = state.torn or work.line == state.held
-        if work.line == state.received:
+        state.torn = state.torn or work.lineage == state.held
+        if work.lineage == state.received:
             state.received = None
 
 
@@ -272,8 +276,10 @@ def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: F
         tried = replace(preparing, without=without, because=event.because)
         state.had = replace(state.had, preparing=tried)
     if failures == 1:
-        words = f"version {work.line.version} could not be had from {work.source}: {event.because}"
-        state.warn(Matter.FAILED, words, work.line.version)
+        words = (
+            f"version {work.lineage.version} could not be had from {work.source}: {event.because}"
+        )
+        state.warn(Matter.FAILED, words, work.lineage.version)
 
 
 def same_words(one: str, other: str) -> bool:

@@ -49,47 +49,49 @@ def before_break(cause: BreakCause) -> Save:
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
-def of_held(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
-    """Return how to save the held version before `line` replaces it.
+def of_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
+    """Return how to save the held version before `lineage` replaces it.
 
     Return None if it need not be saved.
     """
     held = state.held
-    if held is None or held.version.digest == line.version.digest:
+    if held is None or held.version.digest == lineage.version.digest:
         return None
-    if contains(line, held) or (is_adopted_since(line, held) and not missed_term(line, held)):
-        cause = break_after(line, held)
+    if contains(lineage, held) or (
+        is_adopted_since(lineage, held) and not missed_term(lineage, held)
+    ):
+        cause = break_after(lineage, held)
         return before_break(cause) if cause else None
-    return left_behind(rules, state, line, f"{line.version} went on without it")
+    return left_behind(rules, state, lineage, f"{lineage.version} went on without it")
 
 
-def left_behind(rules: ReplicationRules, state: State, line: Lineage, because: str) -> Save:
-    """Return how to save writes of a scheduler that `line` lacks.
+def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
+    """Return how to save writes of a scheduler that `lineage` lacks.
 
-    They are the leftover of a failover, unless `line` has had a break since the held version.
+    They are the leftover of a failover, unless `lineage` has had a break since the held version.
     """
-    cause = break_after(line, state.held) if state.held else None
+    cause = break_after(lineage, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
-    return Save(because, concern, lag.parted_ms(rules, state, line))
+    return Save(because, concern, lag.parted_ms(rules, state, lineage))
 
 
-def is_adopted_since(line: Lineage, held: Lineage) -> bool:
-    last = line.last_break
+def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:
+    last = lineage.last_break
     return last is not None and last.cause is BreakCause.ADOPTED and last.place > held.version.place
 
 
-def missed_term(line: Lineage, held: Lineage) -> bool:
-    """Return whether `line` comes from a copy that had no version of the held one's term.
+def missed_term(lineage: Lineage, held: Lineage) -> bool:
+    """Return whether `lineage` comes from a copy that had no version of the held one's term.
 
     Example: cm3 adopts its files alone, as 66.1. Then cm2 leads term 65 for a day. The operator
     did not mean to replace that day.
     """
-    terms = [end.term for end in (*line.ends, line.end)]
+    terms = [end.term for end in (*lineage.ends, lineage.end)]
     return terms[0] < held.version.term and held.version.term not in terms
 
 
-def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None:
-    """Return how to save the live files before `line` replaces them.
+def of_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
+    """Return how to save the live files before `lineage` replaces them.
 
     Return None if they equal the held version.
     """
@@ -97,11 +99,13 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
         return None
     mine = state.version
     if state.provenance.phase is Phase.CRASHED:
-        because = f"a power cut left these files; {line.version} is whole"
-        return left_behind(rules, state, line, because)
+        because = f"a power cut left these files; {lineage.version} is whole"
+        return left_behind(rules, state, lineage, because)
     if continue_held(state) and mine is not None:
-        because = f"the scheduler wrote here after {mine}, and {line.version} went on without that"
-        return left_behind(rules, state, line, because)
+        because = (
+            f"the scheduler wrote here after {mine}, and {lineage.version} went on without that"
+        )
+        return left_behind(rules, state, lineage, because)
     if provenance.are_remains(state):
         because = (
             "the scheduler wrote these files at its end, into a deleted state. They are only a"
@@ -114,8 +118,8 @@ def of_live(rules: ReplicationRules, state: State, line: Lineage) -> Save | None
         )
     if mine is not None:
         return Save(f"somebody changed these files after {mine}", Concern.ALARM)
-    because = f"these files were here before the first copy, {line.version}"
-    return Save(because, Concern.KEPT if begins_with_adoption(line) else Concern.ALARM)
+    because = f"these files were here before the first copy, {lineage.version}"
+    return Save(because, Concern.KEPT if begins_with_adoption(lineage) else Concern.ALARM)
 
 
 def continue_held(state: State) -> bool:
@@ -125,7 +129,7 @@ def continue_held(state: State) -> bool:
     return provenance.are_ours(state) and record.phase is Phase.RUNNING and unbroken
 
 
-def begins_with_adoption(line: Lineage) -> bool:
+def begins_with_adoption(lineage: Lineage) -> bool:
     """Return whether an operator has chosen the first files of this pool, and not long ago."""
-    first = line.last_break
-    return first is not None and first.cause is BreakCause.ADOPTED and len(line.ends) <= 1
+    first = lineage.last_break
+    return first is not None and first.cause is BreakCause.ADOPTED and len(lineage.ends) <= 1

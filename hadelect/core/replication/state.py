@@ -25,9 +25,10 @@ class ReplicationRules:
     me: Name
     # `members` lists the pool's members in their order, without witnesses, which have no state.
     members: tuple[Name, ...]
-    # `seats` has the seat of each member, as in PoolSettings. If it is empty, the seats follow the
+    # `term_offsets` has the seat of each member, as in PoolSettings. If it is empty, the seats
+    # follow the
     # order of `members`.
-    seats: tuple[int, ...] = ()
+    term_offsets: tuple[int, ...] = ()
     # `interval_ms` is REPLICATION_INTERVAL, the time between two full comparisons.
     interval_ms: Millis = Millis(300_000)
     # `max_lag_ms` is REPLICATION_MAX_LAG. A start loses more than this only with consent.
@@ -58,18 +59,20 @@ class ReplicationRules:
         return tuple(name for name in self.members if name != self.me)
 
     @cached_property
-    def _by_seat(self) -> dict[int, Name]:
-        seats = self.seats or range(len(self.members))
-        return dict(zip(seats, self.members, strict=True))
+    def _by_term_offset(self) -> dict[int, Name]:
+        term_offsets = self.term_offsets or range(len(self.members))
+        return dict(zip(term_offsets, self.members, strict=True))
 
     @property
-    def seat(self) -> int:
+    def term_offset(self) -> int:
         """Return the seat of this member."""
-        return next(seat for seat, name in self._by_seat.items() if name == self.me)
+        return next(
+            term_offset for term_offset, name in self._by_term_offset.items() if name == self.me
+        )
 
     def leader_of(self, term: Term) -> Name | None:
         """Return the only member that may lead this term. The term's remainder is its seat."""
-        return self._by_seat.get(term % TERM_STRIDE)
+        return self._by_term_offset.get(term % TERM_STRIDE)
 
     def wrote(self, version: Version) -> bool:
         """Return whether that version was taken on this member."""
@@ -85,7 +88,7 @@ class ReplicationRules:
 # The state is frozen and hashable, like the election's: it can be diffed, replayed and searched.
 
 
-class Role(Enum):
+class Activity(Enum):
     """The role says what the daemon is doing for its member."""
 
     STANDBY = "standby"  # The daemon keeps its copy up to date.
@@ -239,7 +242,7 @@ class Terms:
 
 
 @frozen_struct
-class Leadership:
+class Writer:
     """This records whether somebody may be writing. The lag stands still while nobody is."""
 
     exists: bool = False  # `exists` means that the pool has a leader that may write.
@@ -261,13 +264,13 @@ class Source(Enum):
 
 
 @frozen_struct
-class Claim:
-    """A claim is what a peer's advert proves once we hold `line`. Times are on our clock."""
+class LagProof:
+    """A claim is what a peer's advert proves once we hold `lineage`. Times are on our clock."""
 
     peer: Name
-    line: Lineage
-    complete_at: Millis  # At `complete_at`, `line` had all that the peer had.
-    # At `current_at`, `line` had all of the pool's state, unless somebody led after `knows`.
+    lineage: Lineage
+    complete_at: Millis  # At `complete_at`, `lineage` had all that the peer had.
+    # At `current_at`, `lineage` had all of the pool's state, unless somebody led after `knows`.
     current_at: Millis
     knows: Term  # `knows` is the last leadership that `current_at` takes into account.
     source: Source
@@ -309,12 +312,12 @@ class State(Frozen):
     # These fields last only for this run.
     live: Live
     had: Had
-    leadership: Leadership
+    writer: Writer
     sent: Sent
     job: Job = Job()
     # `torn` means that the held version can no longer be rebuilt from this disk.
     torn: bool = False
-    claims: tuple[Claim, ...] = ()  # `claims` are about versions that we may still install.
+    proofs: tuple[LagProof, ...] = ()  # `proofs` are about versions that we may still install.
     consent: Consent = Consent()
     # `restoring` is an operator's request, which is answered when it is done.
     restoring: AskRestore | None = None
@@ -323,15 +326,19 @@ class State(Frozen):
     warned: tuple[Warned, ...] = ()
 
     @property
-    def role(self) -> Role:
+    def activity(self) -> Activity:
         had = self.had
         if had.preparing is not None:
-            return Role.PREPARING
+            return Activity.PREPARING
         if had.flushing is not None:
-            return Role.FLUSHING
+            return Activity.FLUSHING
         if not self.writes:
-            return Role.ELECTED if self.leads else Role.STANDBY
-        return Role.STOPPED if had.update.stopped or had.flushed or had.refused else Role.WRITING
+            return Activity.ELECTED if self.leads else Activity.STANDBY
+        return (
+            Activity.STOPPED
+            if had.update.stopped or had.flushed or had.refused
+            else Activity.WRITING
+        )
 
     @property
     def leads(self) -> bool:

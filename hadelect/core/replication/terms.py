@@ -6,7 +6,7 @@ evidence, too: they matter where the members have lost their records.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lines
+from hadelect.core.replication import lineages
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, LeaderUpdate
 from hadelect.core.replication.records import FORMER_MEMBER, with_match
 from hadelect.core.replication.state import Draft, ReplicationRules, State, Terms
@@ -26,7 +26,7 @@ def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
     if term > state.terms.last_start:
         state.terms = replace(state.terms, last_start=term)
         if term > state.had.named and term != state.provenance.term:  # We have not seen its end.
-            state.leadership = replace(state.leadership, end_seen=False)
+            state.writer = replace(state.writer, end_seen=False)
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate) -> None:
@@ -48,7 +48,7 @@ def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
     A peer may take an election for a start. So it is not believed about our own terms, unless it
     names a version.
     """
-    on_version_mentioned(rules, state, advert.line.version if advert.line else None)
+    on_version_mentioned(rules, state, advert.lineage.version if advert.lineage else None)
     on_version_mentioned(rules, state, advert.known)
     on_started(rules, state, max(advert.leads, advert.wrote))
     if not rules.leads(advert.highest_foreign):
@@ -58,7 +58,7 @@ def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
     """Note that a peer or HAD knows of that version, so a scheduler was started in its term."""
     if version is not None:
-        lines.learn_version(state, version)
+        lineages.learn_version(state, version)
         on_started(rules, state, version.term)
 
 
@@ -76,37 +76,37 @@ def others_led_since(state: State) -> bool:
 # --- Whether somebody leads ---
 
 
-def update_leadership(state: Draft) -> None:
+def update_writer(state: Draft) -> None:
     """Update whether there is a leader, according to HAD or to the leader's own adverts.
 
     A leader behind a broken link may still lead. Only a HAD that knew it can tell when it ended.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
-    exists, old = other or state.writes or heard, state.leadership
+    exists, old = other or state.writes or heard, state.writer
     if exists and not old.exists:
-        state.leadership = replace(old, exists=True)
+        state.writer = replace(old, exists=True)
     elif old.exists and not exists:
         seen = state.had.named > NO_TERM and state.had.named >= state.terms.last_start
-        state.leadership = replace(old, exists=False, lost_at=state.now, end_seen=seen)
+        state.writer = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
 def ended_at(state: State) -> Millis:
     """Return the last instant at which a leader may have written. If we saw no end, that is now."""
-    leadership = state.leadership
-    return leadership.lost_at if leadership.end_seen and not leadership.exists else state.now
+    writer = state.writer
+    return writer.lost_at if writer.end_seen and not writer.exists else state.now
 
 
 def idle_ms(state: State) -> Millis:
     """Return for how long there has been no leader, as our adverts say it."""
-    leadership = state.leadership
-    if leadership.exists:
+    writer = state.writer
+    if writer.exists:
         return Millis(0)
-    seen = leadership.end_seen and not state.orphaned
-    return Millis(max(0, state.now - leadership.lost_at)) if seen else UNKNOWN_MS
+    seen = writer.end_seen and not state.orphaned
+    return Millis(max(0, state.now - writer.lost_at)) if seen else UNKNOWN_MS
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
     """Return whether nobody has led for so long that no member with a newer copy can lead."""
-    leadership = state.leadership
-    return not leadership.exists and state.now >= leadership.lost_at + rules.young_ms
+    writer = state.writer
+    return not writer.exists and state.now >= writer.lost_at + rules.young_ms

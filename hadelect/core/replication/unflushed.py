@@ -5,7 +5,7 @@ The old leader saves those writes with an alarm when its replication daemon meet
 warns until it is back with its disk, or until an operator gives the writes up (orders.py).
 """
 
-from hadelect.core.replication import lines
+from hadelect.core.replication import lineages
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.state import Draft, ReplicationRules, State
@@ -32,12 +32,12 @@ def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Adver
     """
     remembers = advert.planned_end == state.unflushed != NO_TERM
     is_old_leader = remembers and rules.leader_of(state.unflushed) == sender
-    if is_old_leader and advert.sure and advert.line and contains(state.held, advert.line):
+    if is_old_leader and advert.sure and advert.lineage and contains(state.held, advert.lineage):
         state.unflushed = NO_TERM
 
 
 def warning(rules: ReplicationRules, state: State) -> str:
-    old = lines.leader_of(rules, state.unflushed)
+    old = lineages.leader_of(rules, state.unflushed)
     return (
         f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
         f" Start both daemons on {old}: they save those writes from its disk. If that disk is"

@@ -4,8 +4,8 @@ HAD hears the verdict in every report. A problem makes its member unfit to stand
 that is ready gets the permit to start without any further work (prepare.py).
 """
 
-from hadelect.core.replication import lag, late_leader, lines, provenance, terms, work
-from hadelect.core.replication.state import Peer, ReplicationRules, Role, State
+from hadelect.core.replication import lag, late_leader, lineages, provenance, terms, work
+from hadelect.core.replication.state import Activity, Peer, ReplicationRules, State
 from hadelect.core.replication.versions import UNREPLICATED, StateMark, newer
 from hadelect.core.texts.pool_name import HADELECT
 
@@ -24,19 +24,19 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
         return False, ""  # Prepare finds out whether the last leader was one of them.
     if state.live.missing and not (hopeless and state.job.lacks_room):
         # The remedy is named only when nothing is left to try.
-        hint = how_to_go_on(state) if hopeless or state.role is Role.WRITING else ""
+        hint = how_to_go_on(state) if hopeless or state.activity is Activity.WRITING else ""
         return False, f"the state is missing: {state.live.missing}{hint}"
     if hopeless:
         trouble = f"{state.job.trouble}{how_to_go_on(state)}"
         return (
-            state.role is Role.WRITING,
+            state.activity is Activity.WRITING,
             f"its copy of the state cannot be kept up to date: {trouble}",
         )
     if state.writes:
-        ready = state.role is Role.WRITING or state.clean
-        return ready, "" if lines.may_write(state, state.had.update.term) else later_state_problem(
-            state
-        )
+        ready = state.activity is Activity.WRITING or state.clean
+        return ready, "" if lineages.may_write(
+            state, state.had.update.term
+        ) else later_state_problem(state)
     return verdict_on_copy(rules, state)
 
 
@@ -46,14 +46,14 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
         return False, ""
     if is_written_by_stranger(rules, state):  # A start repairs the files all the same.
         return False, ""
-    line, holder = lines.best(rules, state)
+    lineage, holder = lineages.best(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
         return False, "" if lost else unfetched(state)  # Some member has to lead.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return may_start_without_copy(rules, state) and all_sure(rules, state), ""
     if lag.too_old(rules, state):
-        lacks = newer(state.known, line.version if line else None)
+        lacks = newer(state.known, lineage.version if lineage else None)
         return False, stale(state, lacks=lacks) + way_out(state)
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
     heard = heard and late_leader.awaited(rules, state) is None
@@ -89,9 +89,9 @@ def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
 
 def is_needed(state: State, peer: Peer) -> bool:
     """Return whether the peer has a newer version, or the one that is damaged here."""
-    line = peer.advert.line if peer.advert else None
-    mends = state.torn and line == state.held
-    return line is not None and (mends or newer(line.version, state.version))
+    lineage = peer.advert.lineage if peer.advert else None
+    mends = state.torn and lineage == state.held
+    return lineage is not None and (mends or newer(lineage.version, state.version))
 
 
 def all_sure(rules: ReplicationRules, state: State) -> bool:
@@ -133,7 +133,7 @@ def stale(state: State, *, lacks: bool) -> str:
 
 def way_out(state: State) -> str:
     """Return the remedy for a copy that is too old, or "" if a leader could update the copy."""
-    if state.leadership.exists:
+    if state.writer.exists:
         return ""
     return (
         f"; start the member that has it, or give it up: `{HADELECT} state accept --accept-loss"
@@ -146,7 +146,7 @@ def how_to_go_on(state: State) -> str:
 
     The text begins with a semicolon, or is empty.
     """
-    if state.live.missing and state.role is Role.WRITING:
+    if state.live.missing and state.activity is Activity.WRITING:
         whole = state.job.whole or state.version
         return f"; `{HADELECT} state restore {whole} --reason WHY` brings it back"
     if state.live.missing:

@@ -198,8 +198,8 @@ def newest(versions: Iterable[Version | None]) -> Version | None:
     return found
 
 
-def contains(line: Lineage | None, older: Lineage | None) -> bool:
-    """Return whether `older` is the same version as `line`, or one of its ancestors.
+def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
+    """Return whether `older` is the same version as `lineage`, or one of its ancestors.
 
     Then everything in `older` is in this line.
 
@@ -207,16 +207,16 @@ def contains(line: Lineage | None, older: Lineage | None) -> bool:
     """
     if older is None:
         return True
-    if line is None:
+    if lineage is None:
         return False
-    if older.version.place == line.version.place:
-        return older.version.digest == line.version.digest
-    return any(within(older.end, end) for end in (*line.ends, line.end))
+    if older.version.place == lineage.version.place:
+        return older.version.digest == lineage.version.digest
+    return any(within(older.end, end) for end in (*lineage.ends, lineage.end))
 
 
-def break_after(line: Lineage, older: Lineage) -> BreakCause | None:
+def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
     """Return the cause of the line's last break, unless `older` has that break behind it, too."""
-    last = line.last_break
+    last = lineage.last_break
     if last is None or last == older.last_break:
         return None
     is_behind = any(
@@ -225,12 +225,12 @@ def break_after(line: Lineage, older: Lineage) -> BreakCause | None:
     return None if is_behind else last.cause
 
 
-def continues(line: Lineage, older: Lineage | None) -> bool:
-    """Return whether only schedulers have made `line` out of `older`.
+def continues(lineage: Lineage, older: Lineage | None) -> bool:
+    """Return whether only schedulers have made `lineage` out of `older`.
 
     Then replacing `older` loses nothing.
     """
-    return older is None or (contains(line, older) and break_after(line, older) is None)
+    return older is None or (contains(lineage, older) and break_after(lineage, older) is None)
 
 
 def within(one: TermEnd, end: TermEnd) -> bool:
@@ -254,44 +254,46 @@ def is_state_id(text: str) -> bool:
     return len(text) in {0, STATE_ID_DIGITS} and not text.strip("0123456789abcdef")
 
 
-def is_marked_state(line: Lineage, mark: StateMark) -> bool:
+def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
     """Return whether the line is of the marked state, or of one that an operator put in its place.
 
     If the line or the mark has no id, nothing speaks against it.
     """
-    origin = line.origin
+    origin = lineage.origin
     if origin is None or not mark.names_state:
         return True
     return origin.state_id == mark.state_id or origin.replaces >= mark.term
 
 
 def continued(
-    line: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
+    lineage: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
 ) -> Lineage:
-    """Return the next version of `line`, or the first one for None, as this store writes it.
+    """Return the next version of `lineage`, or the first one for None, as this store writes it.
 
     An origin without an id gets a new one, which is as random as the store's number.
     Raises ValueError if the line was written under a higher term: terms never go back.
     """
-    if line is not None and term < line.version.term:
-        raise ValueError(f"version {line.version} cannot be continued under the lower term {term}")
-    sequence = line.version.sequence + 1 if line and term == line.version.term else 1
+    if lineage is not None and term < lineage.version.term:
+        raise ValueError(
+            f"version {lineage.version} cannot be continued under the lower term {term}"
+        )
+    sequence = lineage.version.sequence + 1 if lineage and term == lineage.version.term else 1
     version = Version(term, sequence, digest)
     if origin is not None and not origin.state_id:
         drawn = hashlib.sha256(f"{store} {version} {digest}".encode()).hexdigest()
         origin = Origin(drawn[:STATE_ID_DIGITS], origin.replaces)
-    if line is None:
+    if lineage is None:
         return Lineage(version, store=store, origin=origin)
-    same_writer = (line.version.term, line.store) == (term, store)
-    ends = line.ends if same_writer else (*line.ends, line.end)[-ENDS_KEPT:]
-    return Lineage(version, ends, store, line.last_break, origin or line.origin)
+    same_writer = (lineage.version.term, lineage.store) == (term, store)
+    ends = lineage.ends if same_writer else (*lineage.ends, lineage.end)[-ENDS_KEPT:]
+    return Lineage(version, ends, store, lineage.last_break, origin or lineage.origin)
 
 
-def as_break(line: Lineage, cause: BreakCause | None) -> Lineage:
+def as_break(lineage: Lineage, cause: BreakCause | None) -> Lineage:
     """Return the same version, marked as one that does not continue the one before.
 
     If `cause` is None, return the line unchanged.
     """
     if cause is None:
-        return line
-    return replace(line, last_break=Break(line.version.term, line.version.sequence, cause))
+        return lineage
+    return replace(lineage, last_break=Break(lineage.version.term, lineage.version.sequence, cause))

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import assert_never
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lines, provenance, saving
+from hadelect.core.replication import lag, lineages, provenance, saving
 from hadelect.core.replication.effects import (
     Cancel,
     CompareInBackground,
@@ -29,7 +29,7 @@ from hadelect.core.replication.effects import (
 )
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
-from hadelect.core.replication.state import Draft, ReplicationRules, Role, State
+from hadelect.core.replication.state import Activity, Draft, ReplicationRules, State
 from hadelect.core.replication.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
@@ -66,7 +66,7 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
     if running is None:
         if state.now >= state.live.look_due and may_compare_in_background(rules, state):
             state.live = replace(state.live, look_due=Millis(state.now + rules.interval_ms))
-            state.do(CompareInBackground(is_written=state.role is Role.WRITING))
+            state.do(CompareInBackground(is_written=state.activity is Activity.WRITING))
         if make := next_work(rules, state):
             begin(state, make)
     elif isinstance(running, Fetch) and state.writes and not state.torn:
@@ -82,10 +82,10 @@ def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
     is_in_order = live.looked and not (live.missing or record.gap or state.job.failures)
     if not rules.compares_in_background or state.held is None or not is_in_order:
         return False
-    if state.role is Role.WRITING:
+    if state.activity is Activity.WRITING:
         return record.phase is Phase.RUNNING
     is_copy = record.phase is Phase.COPY and not state.shares_with
-    return state.role is Role.STANDBY and is_copy and not live.dirty
+    return state.activity is Activity.STANDBY and is_copy and not live.dirty
 
 
 def cancel(state: Draft) -> None:
@@ -97,29 +97,29 @@ def cancel(state: Draft) -> None:
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
     if state.restoring is not None:  # Its version must be newer than those of the peers.
-        knows = state.leads or lines.has_heard_all(rules, state)
+        knows = state.leads or lineages.has_heard_all(rules, state)
         return restore(rules, state, state.restoring) if knows else None
-    role, rested = state.role, state.now >= state.job.again_at
-    match role:
-        case Role.STANDBY:
+    activity, rested = state.activity, state.now >= state.job.again_at
+    match activity:
+        case Activity.STANDBY:
             own = work_on_own_files(rules, state) if rested else None
             return own or fetch_newer(rules, state)
-        case Role.ELECTED:  # After the start, an edit would pass for the scheduler's.
+        case Activity.ELECTED:  # After the start, an edit would pass for the scheduler's.
             at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
             changed = state.live.dirty and not state.live.looked
             return look(state) if rested and at_rest and changed else None
-        case Role.PREPARING:
+        case Activity.PREPARING:
             return None
-        case Role.WRITING:
+        case Activity.WRITING:
             return next_version(rules, state) if rested else None
-        case Role.STOPPED:
+        case Activity.STOPPED:
             stays = not (state.had.flushed or state.had.update.leaving)  # Else a Flush is next.
             return version_of_stopped(rules, state) if rested and stays else None
-        case Role.FLUSHING:
+        case Activity.FLUSHING:
             taken = state.had.flushing is not None and state.had.flushing.snapped
             return last_version(rules, state) if rested and not taken else None
         case _:
-            assert_never(role)
+            assert_never(activity)
 
 
 def look(state: State) -> Make:
@@ -132,7 +132,7 @@ def look(state: State) -> Make:
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    if not lines.may_write(state, state.had.update.term) or provenance.are_remains(state):
+    if not lineages.may_write(state, state.had.update.term) or provenance.are_remains(state):
         return None
     full = state.held is None or state.now >= state.live.look_due
     full = full or state.provenance.gap is BreakCause.EMPTY_START
@@ -167,21 +167,21 @@ def mark(rules: ReplicationRules, state: State) -> Make | None:
     took in that leadership.
     """
     term = state.provenance.term
-    onto = lines.line_to_continue(rules, state, term)
+    onto = lineages.lineage_to_continue(rules, state, term)
     if state.held is None or onto is None or state.provenance.gap or state.job.failures:
         return None
     if onto.version.term == term and onto.version == state.version:
         return None
-    origin = lines.origin_to_continue(state)
+    origin = lineages.origin_to_continue(state)
     return lambda number: OpenTerm(number, onto, term, origin)
 
 
 def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
     term, gap = state.provenance.term, state.provenance.gap
-    onto = lines.line_to_continue(rules, state, term)
+    onto = lineages.lineage_to_continue(rules, state, term)
     empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
-    last = state.role is Role.FLUSHING and gap is None
-    origin = lines.origin_to_continue(state)
+    last = state.activity is Activity.FLUSHING and gap is None
+    origin = lineages.origin_to_continue(state)
     return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved, last, origin)
 
 
@@ -208,29 +208,29 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
     """
     if not provenance.has_unsaved_writes(state):
         return False
-    superseded = lines.best(rules, state)[1] is not None
+    superseded = lineages.best(rules, state)[1] is not None
     if state.provenance.gap is not None:
-        return lines.has_heard_all(rules, state) and not superseded
+        return lineages.has_heard_all(rules, state) and not superseded
     return not (superseded and state.job.failures >= TRIES)
 
 
-def install(rules: ReplicationRules, state: State, line: Lineage) -> Make:
-    live, held = saving.of_live(rules, state, line), saving.of_held(rules, state, line)
-    is_owed = lacks_planned_end(state, line)
+def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
+    live, held = saving.of_live(rules, state, lineage), saving.of_held(rules, state, lineage)
+    is_owed = lacks_planned_end(state, lineage)
     if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
         live = after_planned_end(live)
     if held and is_owed:
         held = after_planned_end(held)
     unsaved = bool(state.consent.unsaved)
-    return lambda number: Install(number, line, live, held, unsaved)
+    return lambda number: Install(number, lineage, live, held, unsaved)
 
 
-def lacks_planned_end(state: State, line: Lineage) -> bool:
-    """Return whether the held version has writes of our last planned stop that `line` lacks."""
-    held, theirs = state.held, (*line.ends, line.end)
+def lacks_planned_end(state: State, lineage: Lineage) -> bool:
+    """Return whether the held version has writes of our last planned stop that `lineage` lacks."""
+    held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
     term = state.terms.planned_end
-    is_too_old_to_tell = len(line.ends) >= ENDS_KEPT and term < theirs[0].term
+    is_too_old_to_tell = len(lineage.ends) >= ENDS_KEPT and term < theirs[0].term
     lacking = [end.term for end in ours if not lag.is_on_the_way(end, theirs)]
     return term in lacking and not is_too_old_to_tell
 
@@ -245,16 +245,16 @@ def after_planned_end(save: Save) -> Save:
     return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 
 
-def install_unless_in_use(rules: ReplicationRules, state: State, line: Lineage) -> Make | None:
-    """Return the installation of `line`, or None if it must wait.
+def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineage) -> Make | None:
+    """Return the installation of `lineage`, or None if it must wait.
 
     An installation that has to save something waits while a leader may be about to go on with our
     files, or while a stranger keeps writing to them.
     """
-    loses = saving.of_live(rules, state, line) or saving.of_held(rules, state, line)
+    loses = saving.of_live(rules, state, lineage) or saving.of_held(rules, state, lineage)
     may_go_on = state.orphaned and not state.live.missing
     again = state.live.dirty and saves_too_often(rules, state)
-    return None if loses and (may_go_on or again) else install(rules, state, line)
+    return None if loses and (may_go_on or again) else install(rules, state, lineage)
 
 
 def saves_too_often(rules: ReplicationRules, state: State) -> bool:
@@ -267,26 +267,26 @@ def repair(rules: ReplicationRules, state: State) -> Make | None:
 
     While nobody leads, changed files stay: an operator may be about to adopt them.
     """
-    crashed = state.provenance.phase is Phase.CRASHED and lines.has_heard_all(rules, state)
+    crashed = state.provenance.phase is Phase.CRASHED and lineages.has_heard_all(rules, state)
     changed = state.live.dirty and not provenance.are_ours(state)
-    damaged = state.live.missing or (changed and (state.leadership.exists or crashed))
-    line, holder = lines.best(rules, state)
-    if line is None or holder is not None or not damaged:
+    damaged = state.live.missing or (changed and (state.writer.exists or crashed))
+    lineage, holder = lineages.best(rules, state)
+    if lineage is None or holder is not None or not damaged:
         return None
-    return install_unless_in_use(rules, state, line)
+    return install_unless_in_use(rules, state, lineage)
 
 
 def fetch_newer(rules: ReplicationRules, state: State) -> Make | None:
-    line, holder = lines.best(rules, state)
-    if line is None or holder is None or state.shares_with:
+    lineage, holder = lineages.best(rules, state)
+    if lineage is None or holder is None or state.shares_with:
         return None
-    if state.received is not None and not newer(line.version, state.received.version):
+    if state.received is not None and not newer(lineage.version, state.received.version):
         return None
-    return fetch(holder.name, line)
+    return fetch(holder.name, lineage)
 
 
-def fetch(source: Name, line: Lineage) -> Make:
-    return lambda number: Fetch(number, source, line)
+def fetch(source: Name, lineage: Lineage) -> Make:
+    return lambda number: Fetch(number, source, lineage)
 
 
 # --- An operator's restore ---
@@ -294,7 +294,7 @@ def fetch(source: Name, line: Lineage) -> Make:
 
 def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
     term = term_to_restore_in(rules, state)
-    onto, unsaved = lines.line_to_continue(rules, state, term), bool(state.consent.unsaved)
+    onto, unsaved = lineages.lineage_to_continue(rules, state, term), bool(state.consent.unsaved)
     # A leader marks the new state at once. Otherwise the next winner must see that it was meant.
     is_marked = state.writes and state.had.update.mark is not None
     origin = Origin("", replaces=NO_TERM if is_marked else state.terms.last_start)
@@ -308,7 +308,7 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
     """
     own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
     last = state.terms.last_start
-    return own if own and own >= last else next_term(last, rules.seat)
+    return own if own and own >= last else next_term(last, rules.term_offset)
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:

@@ -1,7 +1,7 @@
 """The administrator's commands: when the hooks, the health probe and the fence command run."""
 
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
-from hadelect.core.events import CommandFinished
+from hadelect.core.events import ActionFinished
 from hadelect.core.frozen import replace
 from hadelect.core.queries import reaches
 from hadelect.core.state import Candidacy, Check, Draft, PeerView, Permit, Phase, ResignState, State
@@ -10,8 +10,8 @@ from hadelect.core.vocabulary import (
     NO_TERM,
     OF_STATE,
     PLANNED,
+    ActionKind,
     Cause,
-    CommandKind,
     ControlleeState,
     Leadership,
     Millis,
@@ -33,23 +33,23 @@ from hadelect.core.vocabulary import (
 # 4. Without hooks, the functions here add nothing.
 
 OF_A_LEADERSHIP = (
-    CommandKind.PRE_START,
-    CommandKind.POST_START,
-    CommandKind.PRE_STOP,
-    CommandKind.COMPARE_STATE,
+    ActionKind.PRE_START,
+    ActionKind.POST_START,
+    ActionKind.PRE_STOP,
+    ActionKind.COMPARE_STATE,
 )
 
 
 def ask(
     rules: Rules,
     state: Draft,
-    errand: CommandKind,
+    action: ActionKind,
     cause: Cause,
     change: tuple[Name | None, Name | None] = (None, None),
 ) -> None:
     """Run this hook, if it is configured. `change`: the leader before and after."""
-    if errand in rules.errands:
-        enqueue(state, Run(state.next_run_id(), errand, state.term, cause, *change))
+    if action in rules.actions:
+        enqueue(state, Run(state.next_run_id(), action, state.term, cause, *change))
 
 
 def enqueue(state: Draft, run: Run) -> None:
@@ -60,7 +60,7 @@ def enqueue(state: Draft, run: Run) -> None:
 
 
 def is_notification(run: Run) -> bool:
-    return run.errand is CommandKind.ON_LEADER_CHANGE
+    return run.action is ActionKind.ON_LEADER_CHANGE
 
 
 def begin_next(state: Draft) -> None:
@@ -72,21 +72,21 @@ def begin_next(state: Draft) -> None:
     state.do(first)
 
 
-def is_pending(state: State, errand: CommandKind) -> bool:
+def is_pending(state: State, action: ActionKind) -> bool:
     hooks = state.hooks
-    runs = hooks.running is not None and hooks.running.errand is errand
-    return runs or any(run.errand is errand for run in hooks.waiting)
+    runs = hooks.running is not None and hooks.running.action is action
+    return runs or any(run.action is action for run in hooks.waiting)
 
 
 def cancel_hooks(state: Draft) -> None:
     """Cancel the hooks of a start or a planned stop, waiting or running."""
     hooks, running = state.hooks, state.hooks.running
-    waiting = tuple(run for run in hooks.waiting if run.errand not in OF_A_LEADERSHIP)
+    waiting = tuple(run for run in hooks.waiting if run.action not in OF_A_LEADERSHIP)
     state.hooks = replace(hooks, waiting=waiting)
-    if running and running.errand in OF_A_LEADERSHIP and not hooks.unwanted:
+    if running and running.action in OF_A_LEADERSHIP and not hooks.unwanted:
         state.hooks = replace(state.hooks, unwanted=True)
         state.do(Cancel(running.id))
-        if running.errand in OF_STATE:  # No answer comes, and no process has to end.
+        if running.action in OF_STATE:  # No answer comes, and no process has to end.
             state.hooks = replace(state.hooks, running=None, unwanted=False)
             begin_next(state)
 
@@ -96,9 +96,9 @@ def cancel_hooks(state: Draft) -> None:
 
 def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
     """Run HAD_PRE_START if it is configured. Return whether the start must wait for it."""
-    state.hooks = replace(state.hooks, undo=CommandKind.POST_STOP in rules.errands)
-    ask(rules, state, CommandKind.PRE_START, cause, (old, rules.me))
-    return CommandKind.PRE_START in rules.errands
+    state.hooks = replace(state.hooks, undo=ActionKind.POST_STOP in rules.actions)
+    ask(rules, state, ActionKind.PRE_START, cause, (old, rules.me))
+    return ActionKind.PRE_START in rules.actions
 
 
 def start_now(rules: Rules, state: Draft) -> None:
@@ -133,15 +133,15 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
     mark_stopping(state)
     is_copied = state.replica is not None
     if runs and is_copied and leaving.cause in PLANNED and state.hooks.running is None:
-        run = Run(state.next_run_id(), CommandKind.COMPARE_STATE, state.term, leaving.cause)
+        run = Run(state.next_run_id(), ActionKind.COMPARE_STATE, state.term, leaving.cause)
         enqueue(state, run)
     else:
         stop_compared(rules, state, leaving, runs=runs)
 
 
 def stop_compared(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
-    if runs and CommandKind.PRE_STOP in rules.errands:
-        ask(rules, state, CommandKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
+    if runs and ActionKind.PRE_STOP in rules.actions:
+        ask(rules, state, ActionKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:
         state.do(EndLeadership(state.term, kill=False, because=leaving.because))
 
@@ -163,19 +163,19 @@ def undo(
         return
     cancel_hooks(state)
     state.hooks = replace(state.hooks, undo=False)
-    if CommandKind.POST_STOP in rules.errands:
+    if ActionKind.POST_STOP in rules.actions:
         term = of or state.term
-        enqueue(state, Run(state.next_run_id(), CommandKind.POST_STOP, term, cause, rules.me, new))
+        enqueue(state, Run(state.next_run_id(), ActionKind.POST_STOP, term, cause, rules.me, new))
 
 
 def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
     """A new HAD_ON_LEADER_CHANGE is not told of the present leader. A new HAD_POST_STOP is due for
     a scheduler that already runs or starts. (A removed hook that still waits will do nothing.)
     """
-    come = [errand for errand in new.errands if errand not in rules.errands]
-    if CommandKind.ON_LEADER_CHANGE in come:
+    come = [action for action in new.actions if action not in rules.actions]
+    if ActionKind.ON_LEADER_CHANGE in come:
         state.hooks = replace(state.hooks, announced=state.leader)
-    if CommandKind.POST_STOP in come and state.controllee.state is not ControlleeState.STOPPED:
+    if ActionKind.POST_STOP in come and state.controllee.state is not ControlleeState.STOPPED:
         state.hooks = replace(state.hooks, undo=True)
 
 
@@ -191,7 +191,7 @@ def tell_leader(rules: Rules, state: Draft) -> None:
     if state.leading and state.controllee.state is ControlleeState.STARTING:
         return
     new, old = state.leader, hooks.announced
-    if CommandKind.ON_LEADER_CHANGE not in rules.errands or new is None or new == old:
+    if ActionKind.ON_LEADER_CHANGE not in rules.actions or new is None or new == old:
         return
     late = [run for run in hooks.waiting if is_notification(run)]
     if late:
@@ -201,7 +201,7 @@ def tell_leader(rules: Rules, state: Draft) -> None:
     cause = state.leading.cause if state.leading else Cause.FOLLOWS
     if cause is Cause.FOLLOWS and old is not None and hooks.farewell == old:
         cause = Cause.HANDOVER
-    ask(rules, state, CommandKind.ON_LEADER_CHANGE, cause, (old, new))
+    ask(rules, state, ActionKind.ON_LEADER_CHANGE, cause, (old, new))
 
 
 # --- The health probe: a scheduler that hangs counts as ended ---
@@ -214,7 +214,7 @@ def tell_leader(rules: Rules, state: Draft) -> None:
 
 def start_probing(rules: Rules, state: Draft) -> None:
     """Begin to probe now, with a new start grace, if a probe is configured."""
-    if CommandKind.CHECK in rules.errands:
+    if ActionKind.CHECK in rules.actions:
         state.check = Check(due=state.now, grace_until=Millis(state.now + rules.start_grace_ms))
 
 
@@ -229,7 +229,7 @@ def check_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
     """After a reload, a new probe gets the start grace before it counts, and a removed one is
     forgotten. If the probe's command changed, earlier failures do not count.
     """
-    was, stays = CommandKind.CHECK in rules.errands, CommandKind.CHECK in new.errands
+    was, stays = ActionKind.CHECK in rules.actions, ActionKind.CHECK in new.actions
     if was and not stays:
         hung = state.check.hung  # A hung tree is still being ended for that reason.
         stop_probing(state)
@@ -255,10 +255,10 @@ def tick(state: Draft) -> None:
         return
     assert state.leading is not None
     state.check = replace(state.check, id=state.next_run_id())
-    state.do(Run(state.check.id, CommandKind.CHECK, state.term, state.leading.cause))
+    state.do(Run(state.check.id, ActionKind.CHECK, state.term, state.leading.cause))
 
 
-def on_checked(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     name = rules.identity.controllee
     check = state.check = replace(
         state.check, id=0, due=Millis(state.now + rules.check_interval_ms)
@@ -302,7 +302,7 @@ def end_hung(state: Draft, hung: LogEvent) -> None:
 
 def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
     """The silent leadership that nothing has proven over, whatever the reason why we stand."""
-    if CommandKind.FENCE not in rules.errands or state.leader not in rules.peers:
+    if ActionKind.FENCE not in rules.actions or state.leader not in rules.peers:
         return None
     assert state.leader is not None
     silent = Leadership(state.term, state.leader)
@@ -312,10 +312,12 @@ def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
 
 def is_back(rules: Rules, peer: PeerView, state: State) -> bool:
     """Whether the peer has restarted and waits, with nothing left of its old scheduler."""
-    standing = peer.standing
-    if standing is None or not reaches(rules, peer, state.now):
+    peer_state = peer.peer_state
+    if peer_state is None or not reaches(rules, peer, state.now):
         return False
-    return standing.role is Role.PASSIVE and standing.controllee.state is ControlleeState.STOPPED
+    return (
+        peer_state.role is Role.PASSIVE and peer_state.controllee.state is ControlleeState.STOPPED
+    )
 
 
 def fence_first(rules: Rules, state: Draft, candidacy: Candidacy, silent: Leadership) -> None:
@@ -324,4 +326,4 @@ def fence_first(rules: Rules, state: Draft, candidacy: Candidacy, silent: Leader
     state.candidacy = replace(
         candidacy, phase=Phase.FENCE, since=state.now, fence_id=number, silent=silent
     )
-    state.do(Run(number, CommandKind.FENCE, silent.term, candidacy.cause, silent.leader, rules.me))
+    state.do(Run(number, ActionKind.FENCE, silent.term, candidacy.cause, silent.leader, rules.me))

@@ -49,11 +49,11 @@ def watch_leader(rules: Rules, state: Draft) -> None:
 def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
     """Return why a move would not help against this leader's trouble, or "" if it might."""
     view = state.peer(asked.to) if asked.to in rules.peers else None
-    if view is None or view.standing is None or not is_candidate_peer(rules, view, state.now):
+    if view is None or view.peer_state is None or not is_candidate_peer(rules, view, state.now):
         return f"{asked.to} could not lead"
-    if view.standing.unready_because:
+    if view.peer_state.unready_because:
         return f"{asked.to} is not ready either"
-    if view.standing.has_made_way and state.fitness.has_made_way:
+    if view.peer_state.has_made_way and state.fitness.has_made_way:
         return f"{asked.to} had trouble as leader, too"
     return ""
 

@@ -20,8 +20,8 @@ from hadelect.core.election.lease import release
 from hadelect.core.election.resign import begin_resign, continue_resign, on_tree_dead
 from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import (
+    ActionFinished,
     ActivationChanged,
-    CommandFinished,
     ControlleeChanged,
     ForeignControllee,
     OrphanStillRunning,
@@ -54,8 +54,8 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import (
     PLANNED,
+    ActionKind,
     Cause,
-    CommandKind,
     ControlleeState,
     Leadership,
     Millis,
@@ -79,7 +79,7 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
     if state.role is Role.PRE:
         change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
         # The previous run may have ended without HAD_POST_STOP.
-        actions.ask(rules, state, CommandKind.POST_STOP, Cause.BOOT)
+        actions.ask(rules, state, ActionKind.POST_STOP, Cause.BOOT)
 
 
 def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
@@ -207,7 +207,7 @@ def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     if first:
         restarted = state.exits or leading.restarting
         cause, old = (Cause.RESTART, rules.me) if restarted else (leading.cause, leading.old)
-        actions.ask(rules, state, CommandKind.POST_START, cause, (old, rules.me))
+        actions.ask(rules, state, ActionKind.POST_START, cause, (old, rules.me))
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
@@ -328,7 +328,7 @@ def pause_before(restart_number: int) -> int:
 
 def restart_due(state: State) -> Millis | None:
     """When to restart the scheduler, but not before HAD_POST_STOP of its end is over."""
-    return None if actions.is_pending(state, CommandKind.POST_STOP) else state.restart_at
+    return None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at
 
 
 def restart(rules: Rules, state: Draft) -> None:
@@ -451,8 +451,8 @@ def may_stop(state: State) -> bool:
 
 
 def begin_to_end(rules: Rules, state: Draft) -> None:
-    if CommandKind.PRE_STOP in rules.errands:
-        actions.ask(rules, state, CommandKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
+    if ActionKind.PRE_STOP in rules.actions:
+        actions.ask(rules, state, ActionKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
     else:
         end_for_restart(state)
 
@@ -485,7 +485,7 @@ def ends_for_restart(state: State) -> bool:
     """
     restarting = state.leading is not None and state.leading.restarting
     stopping = state.controllee.state is ControlleeState.STOPPING
-    in_hook = actions.is_pending(state, CommandKind.PRE_STOP)
+    in_hook = actions.is_pending(state, ActionKind.PRE_STOP)
     return restarting and (stopping or in_hook) and not state.check.hung
 
 
@@ -554,14 +554,14 @@ FENCE_FIRST_MS = 2_000
 FENCE_LONGEST_MS = 60_000
 
 
-def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+def on_ran(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     asking, gate, hook = state.candidacy, state.gate, state.hooks.running
     if ran.id == state.check.id:
         actions.on_checked(rules, state, ran)
     elif asking and ran.id == asking.fence_id:
         on_fenced(rules, state, asking, ran)
     elif gate.run and gate.retry_at is None and ran.id == gate.run.id:
-        on_answer = flushed if gate.run.errand is CommandKind.FLUSH_STATE else prepared
+        on_answer = flushed if gate.run.action is ActionKind.FLUSH_STATE else prepared
         on_answer(rules, state, gate.run, ran)
     elif hook and ran.id == hook.id:
         wanted = not state.hooks.unwanted
@@ -572,23 +572,23 @@ def on_ran(rules: Rules, state: Draft, ran: CommandFinished) -> None:
         actions.begin_next(state)
 
 
-def on_hook(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     """The hook ended, and its result still matters."""
-    if run.errand is CommandKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
+    if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING
         actions.stop_compared(rules, state, state.leaving, runs=runs_still)
         return
     if ran.outcome is not Outcome.DONE:
-        state.hooks = replace(state.hooks, failed=(run.errand, run.id))
-        state.warn(Kind.HOOK_FAILED, hook=run.errand.value, because=ran.because)
-    if run.errand is CommandKind.PRE_START:
+        state.hooks = replace(state.hooks, failed=(run.action, run.id))
+        state.warn(Kind.HOOK_FAILED, hook=run.action.value, because=ran.because)
+    if run.action is ActionKind.PRE_START:
         before_start(rules, state, ran)
-    elif run.errand is CommandKind.PRE_STOP:
+    elif run.action is ActionKind.PRE_STOP:
         before_stop(state)
 
 
-def before_start(rules: Rules, state: Draft, ran: CommandFinished) -> None:
+def before_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
@@ -605,7 +605,7 @@ def before_stop(state: Draft) -> None:
         end_for_restart(state)
 
 
-def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinished) -> None:
+def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished) -> None:
     """If the silent leader is fenced, ask all again and stand. If not, try again later."""
     assert asking.silent is not None
     state.candidacy = replace(asking, fence_id=0)
@@ -618,12 +618,12 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
     wait = min(FENCE_LONGEST_MS, FENCE_FIRST_MS * 2 ** min(failures - 1, 10))
     event = logged(
         Kind.FENCE_FAILED,
-        hook=CommandKind.FENCE.value,
+        hook=ActionKind.FENCE.value,
         leader=asking.silent.leader,
         because=ran.because,
         wait_ms=wait,
     )
-    state.hooks = replace(state.hooks, failed=(CommandKind.FENCE, ran.id))
+    state.hooks = replace(state.hooks, failed=(ActionKind.FENCE, ran.id))
     state.emit(event, warning=True)
     to_passive(rules, state, Cause.LOST_ELECTION, event)
     again = replace(asking, phase=Phase.PREVOTE, fence_id=0, fence_failures=failures)
@@ -643,7 +643,7 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: CommandFinishe
 PREPARE_AGAIN_MS = 3_000
 
 
-def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+def prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     if ran.outcome is not Outcome.DONE:
         not_prepared(rules, state, run, ran)
         return
@@ -657,7 +657,7 @@ def prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None
     start_gate.on_prepared(rules, state, run)
 
 
-def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     """Do not start. Resign if another member could start; otherwise try again."""
     assert state.replica is not None
     assert state.leading is not None
@@ -675,7 +675,7 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> 
     state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
 
 
-def flushed(rules: Rules, state: Draft, run: Run, ran: CommandFinished) -> None:
+def flushed(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None

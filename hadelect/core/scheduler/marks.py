@@ -20,8 +20,8 @@ from hadelect.core.queries import (
     credible,
     is_vote_embargoed,
     last_led,
+    peer_state_of,
     reaches,
-    standing_of,
 )
 from hadelect.core.replication.versions import NO_MARK, StateMark
 from hadelect.core.state import Draft, State
@@ -34,7 +34,7 @@ def newest(state: State) -> StateMark:
     """Return the newest mark that our record has, or that a peer has reported in this run."""
     found = state.record.mark or NO_MARK
     for peer in state.peers:
-        mark = peer.standing.mark if peer.standing else None
+        mark = peer.peer_state.mark if peer.peer_state else None
         if mark is not None and mark.place > found.place and credible(state, mark.term):
             found = mark
     return found
@@ -57,7 +57,7 @@ def voters_keep(rules: Rules, state: State, mark: StateMark) -> bool:
     config = state.record.config
     if not needs_voters(rules) or (config is not None and config.term > mark.term):
         return False
-    return all(peer.standing is None or peer.standing.mark is not None for peer in state.peers)
+    return all(peer.peer_state is None or peer.peer_state.mark is not None for peer in state.peers)
 
 
 def needs_voters(rules: Rules) -> bool:
@@ -67,17 +67,17 @@ def needs_voters(rules: Rules) -> bool:
 
 def is_denied(rules: Rules, state: State, term: Term) -> bool:
     """Return whether the leader of that term says that it has started no scheduler in it."""
-    seat = term % TERM_STRIDE
-    if seat == rules.seat(rules.me):
+    term_offset = term % TERM_STRIDE
+    if term_offset == rules.term_offset(rules.me):
         return state.record.led >= term
     for peer in state.peers:
-        says = peer.standing
+        says = peer.peer_state
         if (
             says
             and says.mark
             and says.replica
             and says.led >= term
-            and rules.seat(peer.name) == seat
+            and rules.term_offset(peer.name) == term_offset
         ):
             return says.role is not Role.LEADER or reaches(rules, peer, state.now)
     return False
@@ -92,7 +92,9 @@ def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
     heard = [
         peer.name
         for peer in state.peers
-        if peer.standing and not peer.standing.vote_embargoed and reaches(rules, peer, state.now)
+        if peer.peer_state
+        and not peer.peer_state.vote_embargoed
+        and reaches(rules, peer, state.now)
     ]
     counts_itself = not is_vote_embargoed(rules, state, state.now)
     return rules.has_majority([*heard, rules.me] if counts_itself else heard)
@@ -115,22 +117,22 @@ def is_stored(rules: Rules, state: State) -> bool:
     """Return whether enough voters have our mark on disk for the scheduler to start."""
     if not needs_voters(rules):
         return True
-    holders = [peer.name for peer in state.peers if has_stored(peer.standing, state.record.mark)]
+    holders = [peer.name for peer in state.peers if has_stored(peer.peer_state, state.record.mark)]
     is_ours_stored = state.durable >= state.mark_serial
     return rules.has_majority([*holders, rules.me] if is_ours_stored else holders)
 
 
-def has_stored(standing: PeerState | None, mark: StateMark | None) -> bool:
+def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
     """Return whether that voter has the mark on disk.
 
     A voter of an earlier release stores no marks. It counts as if it had, so that the start does
     not wait for it. A voter in its vote embargo does not count, because it may have given a later
     candidate a vote without this mark.
     """
-    if standing is None:
+    if peer_state is None:
         return False
-    is_on_disk = standing.mark == mark and standing.mark_is_stored
-    return standing.mark is None or (is_on_disk and not standing.vote_embargoed)
+    is_on_disk = peer_state.mark == mark and peer_state.mark_is_stored
+    return peer_state.mark is None or (is_on_disk and not peer_state.vote_embargoed)
 
 
 # --- The voter's side ---
@@ -142,7 +144,7 @@ def at_boot(rules: Rules, record: Record) -> Record:
     An earlier release has written no mark. A leader that needs no voters starts without waiting
     for its own disk, so a crash may have lost its last mark.
     """
-    led_last = record.led % TERM_STRIDE == rules.seat(rules.me)
+    led_last = record.led % TERM_STRIDE == rules.term_offset(rules.me)
     if record.mark is None:
         stopped_as_leader = record.clean and led_last
         planned_end = record.led if stopped_as_leader else record.planned_end
@@ -156,7 +158,7 @@ def at_boot(rules: Rules, record: Record) -> Record:
 
 def with_mark_of(record: Record, alive: Alive) -> Record:
     """Return the record with the mark of the leader that we follow, if that mark is newer."""
-    mark = alive.standing.mark or StateMark(alive.term)
+    mark = alive.peer_state.mark or StateMark(alive.term)
     is_leaders_own = mark.term % TERM_STRIDE == alive.term % TERM_STRIDE
     if is_leaders_own and mark.place > (record.mark or NO_MARK).place:
         return replace(record, mark=mark)
@@ -179,4 +181,4 @@ def on_stored(rules: Rules, state: Draft) -> None:
     mark = state.record.mark
     if mark is not None and mark.names_state and state.leader in rules.peers:
         assert state.leader is not None
-        state.do(Send(state.leader, Report(standing_of(rules, state, state.now))))
+        state.do(Send(state.leader, Report(peer_state_of(rules, state, state.now))))

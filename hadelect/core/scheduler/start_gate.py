@@ -38,8 +38,8 @@ from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import (
     MAX_TERM,
     PLANNED,
+    ActionKind,
     Cause,
-    CommandKind,
     ControlleeState,
     Name,
     Rules,
@@ -76,7 +76,7 @@ def has_permit(state: State, mine: Replica) -> bool:
 
 def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
     assert state.leading is not None
-    run = Run(state.next_run_id(), CommandKind.PREPARE_STATE, state.term, cause, old, rules.me)
+    run = Run(state.next_run_id(), ActionKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.leading = replace(state.leading, considered=newest_heard(state))
     state.gate = replace(state.gate, run=run, retry_at=None)
     state.do(run)
@@ -294,7 +294,7 @@ def writes_under(rules: Rules, state: State) -> Term:
     known = max([term_known_to(state.replica), marks.newest(state).term, *forgotten])
     if not known or not rules.counts_votes:
         return state.term
-    own = next_term(Term(known - 1), rules.seat(rules.me))
+    own = next_term(Term(known - 1), rules.term_offset(rules.me))
     return max(state.term, own) if own <= MAX_TERM and credible(state, own) else state.term
 
 
@@ -311,7 +311,7 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
     may get the state from there.
     """
     to = None if no_link(rules, state, leaving.successor) else leaving.successor
-    run = Run(state.next_run_id(), CommandKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
+    run = Run(state.next_run_id(), ActionKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
     state.gate = Gate(run, state.now, flushed=True)
     state.do(run)
     record_planned_end(rules, state, leaving)  # The term may have risen during the stop.

@@ -44,7 +44,7 @@ from hadelect.core.texts.sentences import (
     stranger,
 )
 from hadelect.core.vocabulary import (
-    CommandKind,
+    ActionKind,
     ControlleeState,
     Millis,
     Name,
@@ -120,7 +120,7 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield from what_would_help(rules, state, now)
     yield from peer_lines(rules, state, now)
     yield from lines(rules, state)
-    yield from standing_rules(rules, state)
+    yield from lasting_rules(rules, state)
 
 
 def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
@@ -306,7 +306,7 @@ def passes(state: State, obstacle: Reason) -> bool:
 # --- The configuration's part ---
 
 
-def standing_rules(rules: Rules, state: State) -> Iterator[Reason]:
+def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
     priority = rules.priority(rules.me)
     if priority is not None:
         entries = len(rules.identity.members)
@@ -355,45 +355,47 @@ def presence(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
 
 
 def usefulness(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
-    standing = peer.standing
-    if standing is None:
+    peer_state = peer.peer_state
+    if peer_state is None:
         return
     ours = state.leader if state.role is Role.LEADER or leader_lives(state, now) else None
-    if standing.leader not in (None, ours, rules.me, peer.name):
-        hears = str(standing.leader)
-        yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=standing.term)
-    why = could_not_lead(standing) if peer.name in rules.identity.members else ""
-    if rules.hold and peer.name != rules.hold.holder and not standing.fit:  # True of every standby.
+    if peer_state.leader not in (None, ours, rules.me, peer.name):
+        hears = str(peer_state.leader)
+        yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=peer_state.term)
+    why = could_not_lead(peer_state) if peer.name in rules.identity.members else ""
+    if (
+        rules.hold and peer.name != rules.hold.holder and not peer_state.fit
+    ):  # True of every standby.
         return
     if why:
         yield reason(Topic.PEER_COULD_NOT_LEAD, peer=peer.name, because=why)
-    elif standing.unready_because:
-        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=standing.unready_because)
+    elif peer_state.unready_because:
+        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=peer_state.unready_because)
 
 
-def could_not_lead(standing: PeerState) -> str:
+def could_not_lead(peer_state: PeerState) -> str:
     """Why this peer could not lead, by its own report; empty = it could."""
-    if not standing.fit:
-        return standing.unfit_because or "it is not fit"
-    if standing.drained:
-        return because(drained(standing.drained_because))
-    return because(reason(Topic.MUTE)) if standing.vote_embargoed else ""
+    if not peer_state.fit:
+        return peer_state.unfit_because or "it is not fit"
+    if peer_state.drained:
+        return because(drained(peer_state.drained_because))
+    return because(reason(Topic.MUTE)) if peer_state.vote_embargoed else ""
 
 
 # --- A peer that does not answer ---
 
 
 def peer_headline(rules: Rules, peer: PeerView, now: Millis) -> Reason:
-    standing = peer.standing
-    if standing is None or peer.heard_at == LONG_AGO:
+    peer_state = peer.peer_state
+    if peer_state is None or peer.heard_at == LONG_AGO:
         return reason(Topic.NEVER_HEARD, member=peer.name, told_by=rules.me)
     return reason(
         Topic.HEARSAY,
         member=peer.name,
         told_by=rules.me,
         silence_seconds=seconds(now - peer.heard_at),
-        role=standing.role.value,
-        term=standing.term,
+        role=peer_state.role.value,
+        term=peer_state.term,
     )
 
 
@@ -442,7 +444,7 @@ def lines(rules: Rules, state: State) -> Iterator[Reason]:
 def of_leader(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
     """Lines for a leader only: a standby with a problem is already reported as unfit."""
     run = state.gate.run
-    if run is not None and run.errand is CommandKind.FLUSH_STATE:
+    if run is not None and run.action is ActionKind.FLUSH_STATE:
         yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another member")
     elif run is not None or state.gate.awaits_mark:
         why = state.gate.because or start_gate.waits_for(rules, state, mine)

@@ -26,10 +26,10 @@ from hadelect.core.effects import (
     Start,
 )
 from hadelect.core.events import (
+    ActionFinished,
     ActivationChanged,
     ChangePool,
     Command,
-    CommandFinished,
     ControlleeChanged,
     DeathNotice,
     Drain,
@@ -216,12 +216,12 @@ def words(message: Message) -> str:
     match message:
         case Hello(_, version):
             return f"hello from version {version}"
-        case Report(standing):
-            return f"report: {standing.role.value} term {standing.term}"
+        case Report(peer_state):
+            return f"report: {peer_state.role.value} term {peer_state.term}"
         case Alive(term):
             return f"alive, term {term}"
         case AliveAck(term):
-            follows = message.standing.leader or "nobody"
+            follows = message.peer_state.leader or "nobody"
             return f"heard alive of term {term}, follows {follows}"
         case Leader(term):
             return f"I am leader of term {term}"
@@ -244,8 +244,8 @@ def words(message: Message) -> str:
             return f"asks for a handover of term {term}: {because}"
         case AskState():
             return "how do you stand now?"
-        case StateReply(_, standing):
-            return f"stands as {standing.role.value}{', drained' if standing.drained else ''}"
+        case StateReply(_, peer_state):
+            return f"stands as {peer_state.role.value}{', drained' if peer_state.drained else ''}"
         case OffersConfig(config):
             return f"the pool has list {config.number} of term {config.term}"
         case HoldsConfig((term, number)):
@@ -293,7 +293,7 @@ def happening(event: Event) -> str:
         case ControlleeChanged(term, state):
             why = f": {event.because}" if event.because else ""
             return f"its scheduler of term {term} is {state.value}{why}"
-        case CommandFinished(number, outcome, because):
+        case ActionFinished(number, outcome, because):
             return f"command {number} is {outcome.value}: {because}"
         case ReplicaChanged(replica):
             return f"its copy of the state is {replica.version}: {replica.problem or 'well'}"
@@ -363,8 +363,8 @@ def line(effect: Effect) -> str:
             return f"its scheduler of term {term} goes on as term {to}"
         case EndRun(term, because):
             return f"ends the scheduler, term {term} goes on: {because}"
-        case Run(_, errand):
-            return f"runs {errand.value}"
+        case Run(_, action):
+            return f"runs {action.value}"
         case Cancel(number):
             return f"kills its command {number}"
         case Answer(_, ok, text):

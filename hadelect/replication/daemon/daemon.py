@@ -535,16 +535,16 @@ class Daemon:
 
     def _follow(self, agreed: Members) -> None:
         """HAD names the members that the pool has agreed on."""
-        old, seats = self.driver.rules, agreed.seats
+        old, term_offsets = self.driver.rules, agreed.term_offsets
         members = tuple([Name(daemon.name) for daemon in agreed.daemons])
         if old.me not in members:  # This one was removed: it has no peers.
-            members, seats = (old.me,), (old.seat,)
+            members, term_offsets = (old.me,), (old.term_offset,)
         self.book.move([daemon for daemon in agreed.daemons if daemon.name != old.me])
         self.peers.follow(members)
         if members != old.members:
             self.note(f"the members are {' '.join(members)}")
-        if (members, seats) != (old.members, old.seats):
-            self.driver.rules = replace(old, members=members, seats=seats)
+        if (members, term_offsets) != (old.members, old.term_offsets):
+            self.driver.rules = replace(old, members=members, term_offsets=term_offsets)
             self.alone = members == (old.me,)
             self.driver.submit(Reloaded())
             self.setup.check_again()
@@ -614,7 +614,9 @@ class Daemon:
         self.log.reopen(found.log, debug=config.log.debug)
         self.config = config
         rules = self.driver.rules  # HAD may have named other members than the file.
-        self.driver.rules = replace(rules_of(config), members=rules.members, seats=rules.seats)
+        self.driver.rules = replace(
+            rules_of(config), members=rules.members, term_offsets=rules.term_offsets
+        )
         self.store.keep = self.spec.keep
         self.driver.submit(Reloaded())
         self.setup.check_again()

@@ -54,7 +54,7 @@ from hadelect.replication.metrics import Metrics
 from hadelect.replication.network.peers import Peers
 from hadelect.replication.network.transfer import Downloads, PeerError
 from hadelect.replication.store.json_files import NoteFile
-from hadelect.replication.store.snapshot import LineOf
+from hadelect.replication.store.snapshot import LineageOf
 from hadelect.replication.store.version_store import Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from hadelect.runtime.clock import boottime_ms
@@ -215,8 +215,8 @@ class Driver:
         self._reported = effect.replica
         self._booted_world.local.report(effect.replica)
 
-    def errand_done(self, effect: effects.ErrandDone) -> None:
-        self._booted_world.local.errand_done(effect)
+    def action_done(self, effect: effects.ActionDone) -> None:
+        self._booted_world.local.action_done(effect)
 
     def waive(self, _: effects.Waive) -> None:
         self._booted_world.files.waive()
@@ -506,8 +506,8 @@ class FileWork:
         return looked
 
     async def _mark(self, effect: effects.OpenTerm) -> Event:
-        line_of = self._next(effect)
-        marked = await self._tools.worker.do(lambda: self._tools.store.mark(line_of))
+        lineage_of = self._next(effect)
+        marked = await self._tools.worker.do(lambda: self._tools.store.mark(lineage_of))
         return TermOpened(effect.id, marked)
 
     async def _snapshot(self, effect: effects.Snapshot) -> Event:
@@ -529,21 +529,21 @@ class FileWork:
             )
 
         try:
-            in_use, line = await tools.worker.do(snapshot)
+            in_use, lineage = await tools.worker.do(snapshot)
         finally:
             if not effect.full:  # Full snapshots are rare and need no pause.
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
         self._show_not_copied(tools.store.not_copied)
         self._report_rot()
-        return Snapped(effect.id, line, in_use, self._saved())
+        return Snapped(effect.id, lineage, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
         ticker = asyncio.create_task(self._report_progress())
         try:
-            await self._tools.downloads.fetch(effect.source, effect.line)
+            await self._tools.downloads.fetch(effect.source, effect.lineage)
         except asyncio.CancelledError:
-            if self._tools.store.received != effect.line:
+            if self._tools.store.received != effect.lineage:
                 raise  # Otherwise it was already complete.
         finally:
             ticker.cancel()
@@ -560,7 +560,9 @@ class FileWork:
         store = self._tools.store
 
         def install() -> None:
-            store.install(effect.line, effect.save_live, effect.save_held, unsaved=effect.unsaved)
+            store.install(
+                effect.lineage, effect.save_live, effect.save_held, unsaved=effect.unsaved
+            )
 
         await self._switch(install)
         self._show_not_copied(())
@@ -574,8 +576,8 @@ class FileWork:
                 return store.adopt(self._next(effect), unsaved=effect.unsaved)
             return store.restore(source, self._next(effect), unsaved=effect.unsaved)
 
-        line = await self._switch(restore)
-        return Restored(effect.id, line, self._saved())
+        lineage = await self._switch(restore)
+        return Restored(effect.id, lineage, self._saved())
 
     async def _switch(self, work: Callable[[], Result]) -> Result:
         self._tools.trigger.begin()
@@ -590,7 +592,7 @@ class FileWork:
             self._tools.metrics.kept_aside()
         return tuple([Saved(copy.name, copy.because, copy.alarms) for copy in copies])
 
-    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineOf:
+    def _next(self, effect: effects.OpenTerm | effects.Snapshot | effects.Restore) -> LineageOf:
         number = self._tools.store.number
         return lambda digest: continued(effect.onto, effect.term, digest, number, effect.origin)
 

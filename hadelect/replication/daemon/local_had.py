@@ -79,7 +79,7 @@ class LocalHad:
         if self._current is not None:
             self._current.report(replica)
 
-    def errand_done(self, effect: effects.ErrandDone) -> None:
+    def action_done(self, effect: effects.ActionDone) -> None:
         because = effect.because[:MAX_WORDS]
         if effect.ok:
             self._send(pb.ToHad(done=pb.Done(id=effect.id, because=because)))

@@ -109,7 +109,7 @@ class StateView:
                 continue
             versions, self.asides = found
             # A repair stores its version a second time.
-            self._versions = list({kept.line.version: kept for kept in versions}.values())
+            self._versions = list({kept.lineage.version: kept for kept in versions}.values())
             self.warnings = store.warnings
             self.raise_alarms()
         self.touch()
@@ -140,10 +140,10 @@ class StateView:
         return f"{what}. Look at it first. `{restore}` makes it the state again; {forget}"
 
     def _was_restored_after(self, copy: SavedCopy) -> bool:
-        last = self._versions[0].line.last_break if self._versions else None
+        last = self._versions[0].lineage.last_break if self._versions else None
         if last is None or last.cause is not BreakCause.RESTORED:
             return False
-        since = [kept.taken_at for kept in self._versions if kept.line.last_break == last]
+        since = [kept.taken_at for kept in self._versions if kept.lineage.last_break == last]
         return copy.taken_at <= min(since)
 
     def newer_state_out_of_reach(self) -> str:
@@ -214,7 +214,7 @@ def directory_warning(roots: Sequence[Path]) -> str:
 
 def put_kept(version: KeptVersion) -> pb.KeptVersion:
     return pb.KeptVersion(
-        version=put_version(version.line.version),
+        version=put_version(version.lineage.version),
         taken_at=utc_text(version.taken_at),
         entries=version.entries,
         bytes=version.size,
@@ -236,7 +236,7 @@ def put_peer(view: PeerView) -> pb.PeerState:
     advert = view.advert
     replica = Replica()
     if advert is not None:
-        version = advert.line.version if advert.line else None
+        version = advert.lineage.version if advert.lineage else None
         replica = Replica(version, advert.known, lag_ms=advert.lag_ms)
     return pb.PeerState(
         member=view.name,
@@ -431,10 +431,10 @@ class StateService(StateServicer):
         place = VERSION_NAME.fullmatch(text)
         versions = await self._worker.do(self._store.versions)
         for kept in versions:
-            version = kept.line.version
+            version = kept.lineage.version
             if place and version.place == (int(place[1]), int(place[2])):
                 return version
-        names = ", ".join(str(kept.line.version) for kept in versions) or "none"
+        names = ", ".join(str(kept.lineage.version) for kept in versions) or "none"
         raise StoreError(f"{printable(text[:100])} is not kept here; there is: {names}")
 
 

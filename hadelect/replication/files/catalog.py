@@ -110,7 +110,7 @@ class VersionRow:
     """A version of the catalog."""
 
     id: int
-    line: Lineage
+    lineage: Lineage
     taken_at: float
     entries: int
     size: int
@@ -336,9 +336,9 @@ class Catalog:
         entries, size = self.db.execute(query).fetchone() or (0, 0)
         return entries, size
 
-    def set_line(self, number: int, line: Lineage, entries: int, size: int) -> None:
+    def set_lineage(self, number: int, lineage: Lineage, entries: int, size: int) -> None:
         """Record the line and the size of a version."""
-        version, last, origin = line.version, line.last_break, line.origin
+        version, last, origin = lineage.version, lineage.last_break, lineage.origin
         self.db.execute(
             "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
             "last_break = ?, origin = ?, taken_at = ?, entries = ?, size = ? WHERE id = ?",
@@ -346,8 +346,8 @@ class Catalog:
                 version.term,
                 version.sequence,
                 version.digest,
-                json.dumps(line.ends),
-                line.store,
+                json.dumps(lineage.ends),
+                lineage.store,
                 json.dumps([*last.place, last.cause.value]) if last else None,
                 json.dumps([origin.state_id, origin.replaces]) if origin else None,
                 time.time(),
@@ -369,7 +369,7 @@ class Catalog:
         if version is None:
             return None
         alike = self._versions("digest = ?", version.digest)
-        return next((kept for kept in alike if kept.line.version == version), None)
+        return next((kept for kept in alike if kept.lineage.version == version), None)
 
     def _versions(self, condition: str, *values: object) -> list[VersionRow]:
         found = self.db.execute(
@@ -398,10 +398,10 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
     number, term, sequence, digest, ends, store, last_break, origin, taken_at, entries, size = row
     listed = tuple(TermEnd(*end) for end in json.loads(ends))
     version = Version(Term(term), sequence, digest)
-    line = Lineage(
+    lineage = Lineage(
         version, listed, store, _break_of(last_break), origin and Origin(*json.loads(origin))
     )
-    return VersionRow(number, line, taken_at, entries, size)
+    return VersionRow(number, lineage, taken_at, entries, size)
 
 
 # --- Rows of entries and blocks: of one version, or the difference of two ---
@@ -613,7 +613,7 @@ def _same_beginning(want: bytes, have: bytes) -> int:
 Sign = tuple[int, bytes | None] | None
 
 
-class Draft:
+class PendingVersion:
     """Version `number`; its transaction is begun and ended by the caller."""
 
     def __init__(self, catalog: Catalog) -> None:
@@ -790,18 +790,18 @@ class Draft:
                 return bytes(found[0])
         return None
 
-    def set_line(self, line: Lineage) -> None:
+    def set_lineage(self, lineage: Lineage) -> None:
         """Record the line of the finished draft."""
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"
         self.db.execute(query, (bytes(self.buckets), self.number))
-        self.catalog.set_line(self.number, line, self.entries, self.size)
+        self.catalog.set_lineage(self.number, lineage, self.entries, self.size)
 
 
 class FileDraft:
     """The blocks of one file in a draft. Put them in ascending order; all others are kept."""
 
-    def __init__(self, draft: Draft, root: int, path: bytes) -> None:
+    def __init__(self, draft: PendingVersion, root: int, path: bytes) -> None:
         self.draft = draft
         self.old = draft.at(root, path)
         known = self.old is not None and self.old.kind == Kind.FILE

@@ -92,7 +92,7 @@ class CopyExchange:
             altered = source.digest not in {"", content.digest}
             return Description(me, content, source.taken_at, source.because, altered)
         for kept in await self._deps.worker.do(self._deps.store.versions):
-            if kept.line.version == source:
+            if kept.lineage.version == source:
                 content = Content(source.digest, kept.entries, kept.size)
                 return Description(me, content, kept.taken_at, "a kept version")
         raise GoneError(f"version {source} is not kept here any more")

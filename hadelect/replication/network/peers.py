@@ -56,10 +56,10 @@ class Seal:
         self._key = blake3(material, derive_key_context=CONTEXT).digest()
         self._pool = pool.encode()
 
-    def of_line(self, line: Lineage) -> bytes:
+    def of_lineage(self, lineage: Lineage) -> bytes:
         """Seal a version and, by its digest, its content. No store numbers: old peers lack them."""
-        version = line.version
-        ends = " ".join(f"{end.term}.{end.sequence}" for end in line.ends)
+        version = lineage.version
+        ends = " ".join(f"{end.term}.{end.sequence}" for end in lineage.ends)
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
     def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:

@@ -129,13 +129,15 @@ class Uploads:
     def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
         """Raises GoneError."""
         read_only = self._deps.store.read_only
-        line = read_only.knows(version)
-        if line is None:
+        lineage = read_only.knows(version)
+        if lineage is None:
             raise GoneError(f"version {version} is not kept here any more")
         base = asked if asked is not None and read_only.knows(asked) is not None else None
         source = read_only.changes(version, base)
         part = pb.ChangesPart(
-            line=wire.put_line(line), mac=self._local.seal.of_line(line), base=put_version(base)
+            line=wire.put_lineage(lineage),
+            mac=self._local.seal.of_lineage(lineage),
+            base=put_version(base),
         )
         while not part.last:
             batch = next_batch(source, LIST_BYTES, wire.weight)
@@ -322,18 +324,20 @@ class Downloads:
         self.progress: Progress | None = None
         self.changed: Callable[[], None] = lambda: None
 
-    async def fetch(self, source: Name, line: Lineage) -> None:
+    async def fetch(self, source: Name, lineage: Lineage) -> None:
         """Fetch, verify and sync a version. Raises PeerError, GoneError, StoreError."""
         began = asyncio.get_running_loop().time()
-        self.progress = Progress(source, line.version, began)
+        self.progress = Progress(source, lineage.version, began)
         result = "failed"
         try:
-            await self._bounded(source, line)
+            await self._bounded(source, lineage)
             result = "ok"
         except (Refused, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
             result = "refused"
-            raise PeerError(f"what {source} sent of {line.version} is refused: {error}") from None
+            raise PeerError(
+                f"what {source} sent of {lineage.version} is refused: {error}"
+            ) from None
         except Unresolvable as error:
             raise PeerError(str(error)) from None
         except grpc.aio.AioRpcError as error:
@@ -349,18 +353,18 @@ class Downloads:
             self._deps.metrics.transfer("in", result)
             self.changed()
 
-    async def _bounded(self, source: Name, line: Lineage) -> None:
+    async def _bounded(self, source: Name, lineage: Lineage) -> None:
         limit = self._deps.lifetime()
         try:
             async with asyncio.timeout(limit):
-                await self._fetch(source, line)
+                await self._fetch(source, lineage)
         except TimeoutError:
             raise PeerError(
-                f"{line.version} from {source} took longer than MAX_TRANSFER_LIFETIME"
+                f"{lineage.version} from {source} took longer than MAX_TRANSFER_LIFETIME"
                 f" ({limit:g} s); it goes on where it stopped"
             ) from None
 
-    async def _fetch(self, source: Name, line: Lineage) -> None:
+    async def _fetch(self, source: Name, lineage: Lineage) -> None:
         worker = self._deps.worker
         life = self._peers.life(source)
         if not life:
@@ -370,9 +374,9 @@ class Downloads:
             while await worker.do(self._deps.store.catch_up):
                 pass
         async with await self._peers.channel(source) as channel:
-            incoming = await self._entries(channel, asker, line)
+            incoming = await self._entries(channel, asker, lineage)
             try:
-                await self._missing(channel, asker, incoming, line)
+                await self._missing(channel, asker, incoming, lineage)
                 await worker.do(incoming.complete)
             finally:
                 await asyncio.shield(worker.do(incoming.close))
@@ -380,12 +384,12 @@ class Downloads:
     # --- Entries ---
 
     async def _entries(
-        self, channel: grpc.aio.Channel, asker: pb.Asker, line: Lineage
+        self, channel: grpc.aio.Channel, asker: pb.Asker, lineage: Lineage
     ) -> IncomingVersion:
         held = self._deps.store.held
         base = held.version if held is not None else None
         request = pb.ChangesRequest(
-            asker=asker, version=put_version(line.version), base=put_version(base)
+            asker=asker, version=put_version(lineage.version), base=put_version(base)
         )
         incoming: IncomingVersion | None = None
         ended = whole = False
@@ -394,7 +398,7 @@ class Downloads:
                 async for data in answers:
                     part = wire.parsed(pb.ChangesPart, data, 4 * LIST_BYTES)
                     if incoming is None:
-                        incoming = await self._begin(part, line, base)
+                        incoming = await self._begin(part, lineage, base)
                     await self._take_entries(incoming, part)
                     ended = part.last
             if incoming is None or not ended:
@@ -406,17 +410,17 @@ class Downloads:
                 await asyncio.shield(self._deps.worker.do(incoming.close))
 
     async def _begin(
-        self, part: pb.ChangesPart, line: Lineage, base: Version | None
+        self, part: pb.ChangesPart, lineage: Lineage, base: Version | None
     ) -> IncomingVersion:
-        if wire.take_line(part.line) != line:
+        if wire.take_lineage(part.line) != lineage:
             raise Refused("another version than the one asked for")
-        if not compare_digest(part.mac, self._local.seal.of_line(line)):
+        if not compare_digest(part.mac, self._local.seal.of_lineage(lineage)):
             raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
         used = take_version(part.base) if part.HasField("base") else None
         if used is not None and used != base:
             raise Refused("relative to a version that is not the one named")
         store = self._deps.store
-        return await self._deps.worker.do(lambda: store.receive(line, used))
+        return await self._deps.worker.do(lambda: store.receive(lineage, used))
 
     async def _take_entries(self, incoming: IncomingVersion, part: pb.ChangesPart) -> None:
         changes = [wire.take_entry(entry) for entry in part.entries]
@@ -430,13 +434,17 @@ class Downloads:
     # --- Blocks ---
 
     async def _missing(
-        self, channel: grpc.aio.Channel, asker: pb.Asker, incoming: IncomingVersion, line: Lineage
+        self,
+        channel: grpc.aio.Channel,
+        asker: pb.Asker,
+        incoming: IncomingVersion,
+        lineage: Lineage,
     ) -> None:
         worker = self._deps.worker
         wanted = await worker.do(lambda: BlockRequests(incoming))
         assert self.progress is not None
         self.progress.of = incoming.bytes_missing
-        request = pb.BlocksRequest(asker=asker, version=put_version(line.version), zstd=True)
+        request = pb.BlocksRequest(asker=asker, version=put_version(lineage.version), zstd=True)
         async with aclosing(read_ahead(self._blocks(channel, request, wanted))) as parts:
             async for part in parts:
                 await self._put(incoming, part)

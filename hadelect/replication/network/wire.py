@@ -103,21 +103,21 @@ def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
 # --- Lines ---
 
 
-def put_line(line: Lineage | None) -> pb.Line | None:
-    if line is None:
+def put_lineage(lineage: Lineage | None) -> pb.Line | None:
+    if lineage is None:
         return None
-    ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in line.ends]
-    message = pb.Line(version=put_version(line.version), ends=ends, store=line.store)
-    if last := line.last_break:
+    ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in lineage.ends]
+    message = pb.Line(version=put_version(lineage.version), ends=ends, store=lineage.store)
+    if last := lineage.last_break:
         message.last_break.CopyFrom(
             pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
         )
-    if origin := line.origin:
+    if origin := lineage.origin:
         message.origin.CopyFrom(pb.Origin(state_id=origin.state_id, replaces=origin.replaces))
     return message
 
 
-def take_line(message: pb.Line) -> Lineage:
+def take_lineage(message: pb.Line) -> Lineage:
     if not message.HasField("version"):
         raise ProtocolError("a line without a version")
     version = take_version(message.version)
@@ -161,16 +161,18 @@ class Members:
     """The members of the pool, and where their replication daemons listen."""
 
     daemons: tuple[Address, ...]  # Each under the name of its member, in the members' order.
-    seats: tuple[int, ...]
+    term_offsets: tuple[int, ...]
 
 
 def take_daemons(message: pb.Daemons) -> Members:
     """Raises ProtocolError."""
-    seats = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
+    term_offsets = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
     daemons = tuple([take_daemon(one) for one in message.daemons])
-    if len(set(seats)) < len(seats) or len({one.name for one in daemons}) < len(seats):
+    if len(set(term_offsets)) < len(term_offsets) or len({one.name for one in daemons}) < len(
+        term_offsets
+    ):
         raise ProtocolError("two members with one name or seat")
-    return Members(daemons, seats)
+    return Members(daemons, term_offsets)
 
 
 def take_daemon(message: pb.Daemon) -> Address:
@@ -251,7 +253,7 @@ def take_accounts(message: bytes) -> tuple[Account, ...] | None:
 
 def put_advert(advert: Advert) -> bytes:
     message = pb.Advert(
-        line=put_line(advert.line),
+        line=put_lineage(advert.lineage),
         known=put_version(advert.known),
         leads=advert.leads,
         sure=advert.sure,
@@ -282,7 +284,7 @@ def take_advert(message: bytes) -> Advert:
         raise ProtocolError("neither a greeting nor an advert")
     advert = spoken.advert
     return Advert(
-        line=take_line(advert.line) if advert.HasField("line") else None,
+        lineage=take_lineage(advert.line) if advert.HasField("line") else None,
         known=take_version(advert.known) if advert.HasField("known") else None,
         leads=Term(bounded(advert.leads, "leads", MAX_NUMBER)),
         sure=advert.sure,

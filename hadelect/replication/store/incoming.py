@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
-from hadelect.replication.files.catalog import CHUNK, NOTHING, Draft, FileDraft, Row
+from hadelect.replication.files.catalog import CHUNK, NOTHING, FileDraft, PendingVersion, Row
 from hadelect.replication.files.disk import StoreError, store_error
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -127,13 +127,13 @@ class IncomingVersion:
     """
 
     def __init__(
-        self, parts: StoreParts, line: Lineage, base: int | None, on_complete: Callable[[], None]
+        self, parts: StoreParts, lineage: Lineage, base: int | None, on_complete: Callable[[], None]
     ) -> None:
         """`base`: the number of the version that the changes are relative to; None: to nothing.
 
         `on_complete` is called once it is complete.
         """
-        self.line = line
+        self.lineage = lineage
         self._on_complete = on_complete
         self.bytes_missing = 0  # Bytes still to be received; valid after missing() was called.
         self._parts = parts
@@ -149,7 +149,7 @@ class IncomingVersion:
             "root, path, first, count, here, PRIMARY KEY(root, path, first))"
         )
         parts.catalog.begin()
-        self._draft = Draft(parts.catalog)
+        self._draft = PendingVersion(parts.catalog)
         if base is not None:
             self._draft.back_to(base)
         self._file: tuple[FileDraft, EntryChange] | None = None
@@ -242,7 +242,7 @@ class IncomingVersion:
             self._parts.extended.discard(shadow.have)
             self._parts.rot_check.walk(shadow)
         shadow.preserve(self._parts.packs, self._parts.room.for_pack)
-        self._draft.set_line(self.line)
+        self._draft.set_lineage(self.lineage)
         self._parts.catalog.commit()
         self._parts.watches.surveyed()
         self._parts.room.for_patch(shadow, Patch.FETCH)
@@ -277,7 +277,7 @@ class IncomingVersion:
         if orphan is not None:
             raise Refused(f"entry {orphan[:200]!r} is not in a directory")
         digest = self._draft.digest()
-        wanted = self.line.version
+        wanted = self.lineage.version
         if digest != wanted.digest:
             raise Refused(
                 f"the entries of version {wanted} make digest {digest[:16]}..., not "
@@ -367,7 +367,7 @@ class IncomingVersion:
         assert self._shadow is not None
         self._close_file()
         if self.bytes_missing:
-            raise StoreError(f"{self.bytes_missing} bytes of {self.line.version} are missing")
+            raise StoreError(f"{self.bytes_missing} bytes of {self.lineage.version} are missing")
         try:
             with self._parts.catalog.transaction():
                 self._shadow.finish()

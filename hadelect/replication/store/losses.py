@@ -16,7 +16,7 @@ from hadelect.core.replication.accidents import (
     has_collapsed,
     is_mass_deletion,
 )
-from hadelect.replication.files.catalog import Draft, Row, VersionRow
+from hadelect.replication.files.catalog import PendingVersion, Row, VersionRow
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import inode_in
 from hadelect.replication.files.manifest import BlockRef, Kind
@@ -39,7 +39,7 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
         # Counted from the held one, not from now: a snapshot may fail for long for lack of room.
         if recent and (
             recent[-1].taken_at < recent[0].taken_at - MIN_KEPT_SECONDS
-            or version.line.last_break != recent[0].line.last_break
+            or version.lineage.last_break != recent[0].lineage.last_break
         ):
             break
         recent += [version] if version.id <= held else []
@@ -95,7 +95,7 @@ class Inodes:
         self._parts = parts
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
-    def note(self, draft: Draft) -> None:
+    def note(self, draft: PendingVersion) -> None:
         """Remember the changed files of a draft that have a notable share of its bytes."""
         least = int(NOTABLE_SHARE * draft.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
@@ -118,7 +118,7 @@ class Inodes:
 class LossFinder:
     """Compares a draft with the recent versions. A version must be held. Raises OSError."""
 
-    def __init__(self, parts: StoreParts, draft: Draft, inodes: Inodes) -> None:
+    def __init__(self, parts: StoreParts, draft: PendingVersion, inodes: Inodes) -> None:
         self._parts, self._draft, self._rows = parts, draft, draft.rows
         self._inodes = inodes
         self._recent = recent_versions(parts)

@@ -86,7 +86,7 @@ class ReadOnlyStore:
     def knows(self, version: Version) -> Lineage | None:
         """The line of a version whose entries are known here (same term, sequence and digest)."""
         taken = self._catalog.find(version)
-        return taken.line if taken is not None else None
+        return taken.lineage if taken is not None else None
 
     def pin(self, version: Version) -> int:
         """Keep a version until unpin() is called with the result. Raises GoneError."""

@@ -153,7 +153,7 @@ def kept_version(reader: Reader, version: VersionRow) -> Source:
         (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
     )
     return Source(
-        str(version.line.version), size, entries, version.line.version.digest, version.entries
+        str(version.lineage.version), size, entries, version.lineage.version.digest, version.entries
     )
 
 

@@ -17,7 +17,7 @@ from hadelect.core.replication.versions import (
     break_after,
     continues,
 )
-from hadelect.replication.files.catalog import NOTHING, Draft, VersionRow
+from hadelect.replication.files.catalog import NOTHING, PendingVersion, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
 from hadelect.replication.files.manifest import Kind
 from hadelect.replication.store import damage, late_writes
@@ -30,7 +30,7 @@ from hadelect.replication.store.saved_copies import (
     has_entry,
     kept_version,
 )
-from hadelect.replication.store.snapshot import LineOf, PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapshot
 from hadelect.replication.store.store_parts import StoreParts
 
 
@@ -79,25 +79,27 @@ class Saver:
 
     # --- Before each kind of work ---
 
-    def before_version(self, draft: Draft, line_of: LineOf, gap: BreakCause | None) -> Lineage:
+    def before_version(
+        self, draft: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
+    ) -> Lineage:
         """Save what a stable draft does not continue, and return the draft's line."""
-        line, held = line_of(draft.digest()), self._held()
+        lineage, held = lineage_of(draft.digest()), self._held()
         self._inodes.note(draft)
-        if held is None or held.line.version.digest == line.version.digest:
-            return as_break(line, gap if gap is BreakCause.ADOPTED else None)
+        if held is None or held.lineage.version.digest == lineage.version.digest:
+            return as_break(lineage, gap if gap is BreakCause.ADOPTED else None)
         if gap in {None, BreakCause.UNWATCHED}:
             gap = self._accident_in(draft, held) or gap
         if gap is not None:
             self._held_version(held, saving.before_break(gap), gap)
-        return as_break(line, gap)
+        return as_break(lineage, gap)
 
-    def before_install(self, line: Lineage, live: Save | None, how: Save | None) -> None:
+    def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
         """Save the live files as `live` says, and the held version as `how` says."""
         catalog = self._parts.catalog
-        held, new = self._held(), catalog.need(line.version)
-        held_stays = continues(line, held.line if held else None)
+        held, new = self._held(), catalog.need(lineage.version)
+        held_stays = continues(lineage, held.lineage if held else None)
         if held is not None and how is not None:
-            held_stays = self._held_version(held, how, break_after(line, held.line))
+            held_stays = self._held_version(held, how, break_after(lineage, held.lineage))
         if live is not None:
             self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
 
@@ -123,7 +125,7 @@ class Saver:
 
     # --- Changes under a running scheduler ---
 
-    def _accident_in(self, draft: Draft, held: VersionRow) -> BreakCause | None:
+    def _accident_in(self, draft: PendingVersion, held: VersionRow) -> BreakCause | None:
         """Return the cause if the draft must be a break. Otherwise save a precaution, if needed."""
         finder = LossFinder(self._parts, draft, self._inodes)
         losses = finder.losses()
@@ -146,7 +148,7 @@ class Saver:
             return None
         with contextlib.suppress(NoRoomToSaveError, OSError), self.piece_of_work(waived=False):
             self.version(whole, saving.before_break(BreakCause.VANISHED), BreakCause.VANISHED)
-        return whole.line.version
+        return whole.lineage.version
 
     def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
         """Return whether the last break was a deletion, and its alarm has all that is lost now.
@@ -154,7 +156,7 @@ class Saver:
         One `rm -rf` may take many snapshots. A copy that is younger than `held` is of an attempt
         that failed: no other member knows of that one.
         """
-        last, rows = held.line.last_break, self._parts.reader.rows
+        last, rows = held.lineage.last_break, self._parts.reader.rows
         alarms = [one for one in self._copies.all() if one.alarms and one.taken_at <= held.taken_at]
         if last is None or last.cause is not BreakCause.VANISHED or not alarms:
             return False
@@ -165,7 +167,7 @@ class Saver:
 
     def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Return whether it is saved. A precaution is left out if it would make room short."""
-        if any(copy.digest == version.line.version.digest for copy in self._copies.all()):
+        if any(copy.digest == version.lineage.version.digest for copy in self._copies.all()):
             return True
         with contextlib.suppress(GoneError, NoRoomToSaveError, OSError):
             source = self._source(version, Series.PRECAUTION)
@@ -184,12 +186,12 @@ class Saver:
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
         if whole.id != held.id and self.version(whole, how, cause):
-            how = replace(how, because=f"{how.because}; {whole.line.version} has more files")
+            how = replace(how, because=f"{how.because}; {whole.lineage.version} has more files")
         return self.version(held, how, cause)
 
     def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Whether it is saved: of a version that this disk has lost, only peers have a copy."""
-        how, digest = self._judged(how), version.line.version.digest
+        how, digest = self._judged(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
             return True
         copies = self._copies.all()
@@ -239,7 +241,7 @@ class Saver:
 
     def _name_of_files(self, number: int) -> str:
         version = self._parts.catalog.version(number)
-        return f"{version.line.version}-files" if version else "none"
+        return f"{version.lineage.version}-files" if version else "none"
 
     def _is_among(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Whether one of them holds that version, with no lower concern. It counts as saved."""

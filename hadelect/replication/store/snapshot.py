@@ -31,7 +31,7 @@ from hadelect.replication.files.blocks import (
     Piece,
     pieces,
 )
-from hadelect.replication.files.catalog import CHUNK, Draft, FileDraft, Row, Sign
+from hadelect.replication.files.catalog import CHUNK, FileDraft, PendingVersion, Row, Sign
 from hadelect.replication.files.disk import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.files.file_tree import (
     NOT_PERMITTED,
@@ -85,7 +85,9 @@ LEAST_JOURNAL = 3 * BLOCK  # Bytes. A shorter journal has no middle that could b
 class Collector:
     """Puts what is found on the live side into a draft."""
 
-    def __init__(self, draft: Draft, side: int, trees: list[Tree], fresh: OnNewBlock) -> None:
+    def __init__(
+        self, draft: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
+    ) -> None:
         """`fresh` is called for each new block of a small file."""
         self.draft = draft
         self.side = side
@@ -341,7 +343,7 @@ ATTEMPTS = 3  # Times that a block may change between the look and the copy.
 
 MAX_WARNINGS = 20  # At most so many warnings about skipped entries.
 
-LineOf = Callable[[str], Lineage]
+LineageOf = Callable[[str], Lineage]
 
 
 @frozen_struct
@@ -382,7 +384,7 @@ class Snapshot:
             for why, remedy in never(root.path):
                 raise StoreError(f"STATE_FILE: {root.path} {why}; {remedy}")
         self.side = parts.catalog.live
-        self.draft = Draft(parts.catalog)
+        self.draft = PendingVersion(parts.catalog)
         self.held = parts.catalog.version_of(self.side)
         if parts.catalog.version_of(1 - self.side) > self.held:  # Received, not installed.
             self.draft.back_to(self.held)
@@ -512,9 +514,9 @@ class Snapshot:
     def _shown(self, entry: EntryPath) -> str:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
 
-    def result(self, line: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
+    def result(self, lineage: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
         again = self.growing | frozenset(self._collector.unreadable)
-        return SnapshotResult(line, self.warnings(), self.not_copied(), again, shadow)
+        return SnapshotResult(lineage, self.warnings(), self.not_copied(), again, shadow)
 
 
 def _sizes(found: list[Found]) -> list[int]:
@@ -531,7 +533,7 @@ class _BlockChanged(Exception):
 
 @frozen_struct
 class SnapshotResult:
-    line: Lineage | None  # None: nothing has changed.
+    lineage: Lineage | None  # None: nothing has changed.
     warnings: tuple[str, ...]
     not_copied: tuple[str, ...]  # Those of the warnings that mean a loss at a failover.
     again: frozenset[EntryPath]  # For the next snapshot: they have grown since, or were not read.
@@ -542,7 +544,9 @@ class SnapshotResult:
 class Order:
     """See Store.snapshot."""
 
-    name: Callable[[Draft], Lineage]  # Called when the draft is stable, before the shadow changes.
+    name: Callable[
+        [PendingVersion], Lineage
+    ]  # Called when the draft is stable, before the shadow changes.
     exact: bool
     accept_empty: bool
     always: bool = False  # Make a version even if nothing has changed.
@@ -608,17 +612,17 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
         where = PathsToCheck(tuple(sorted(notified)), notified=notified)
     changed = snapshot.settle(where)
     digest = draft.digest()
-    same = held is not None and digest == held.line.version.digest and not draft.retimed
+    same = held is not None and digest == held.lineage.version.digest and not draft.retimed
     if held is not None and (not changed or same) and not order.always:
         parts.catalog.erase(draft.number)
         return snapshot.result(None)
     if not order.accept_empty:
         snapshot.refuse_empty()
-    line = order.name(draft)
-    draft.set_line(line)
+    lineage = order.name(draft)
+    draft.set_lineage(lineage)
     shadow = parts.survey(draft.number, everywhere=where.spots is EVERYWHERE)
     shadow.preserve(parts.packs, parts.room.for_pack)
-    return snapshot.result(line, shadow)
+    return snapshot.result(lineage, shadow)
 
 
 def _blocks(parts: StoreParts) -> Fill:

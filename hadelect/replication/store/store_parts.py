@@ -57,8 +57,8 @@ def chosen(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
 
 
 def _is_restore(version: VersionRow) -> bool:
-    last = version.line.last_break
-    is_break = last is not None and last.place == version.line.version.place
+    last = version.lineage.last_break
+    is_break = last is not None and last.place == version.lineage.version.place
     return is_break and last is not None and last.cause is BreakCause.RESTORED
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import OpenFile
-from hadelect.replication.files.catalog import Draft, Row, Rows, VersionRow
+from hadelect.replication.files.catalog import PendingVersion, Row, Rows, VersionRow
 from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
@@ -23,7 +23,7 @@ from hadelect.replication.files.file_tree import Root, Tree, signature
 from hadelect.replication.files.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
 from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import Fill, Shadow
-from hadelect.replication.store.snapshot import LineOf, PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapshot
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
@@ -158,7 +158,7 @@ class Switch:
         """
         number = self.catalog.live_number
         taken = self.catalog.version(number)
-        if taken is not None and taken.line.store == self.catalog.number:
+        if taken is not None and taken.lineage.store == self.catalog.number:
             self.catalog.db.execute(
                 "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
                 "WHERE kind = ? AND born <= ? AND died > ?",
@@ -192,19 +192,19 @@ class Switch:
 # --- Restore an old version; repair the one that is held ---
 
 
-def restore_version(parts: StoreParts, old: VersionRow, line_of: LineOf) -> Lineage:
+def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
     """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
     with parts.catalog.transaction():
-        draft = Draft(parts.catalog)
+        draft = PendingVersion(parts.catalog)
         draft.back_to(old.id)
-        line = line_of(draft.digest())
-        draft.set_line(line)
+        lineage = lineage_of(draft.digest())
+        draft.set_lineage(lineage)
         shadow = _prepare_shadow(parts, draft.number)
     _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
-    return line
+    return lineage
 
 
-def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Lineage:
+def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
     """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):
@@ -215,14 +215,14 @@ def restore_files(parts: StoreParts, trees: list[Tree], line_of: LineOf) -> Line
             snapshot.collect(PathsToCheck(exact=True))
             for why in snapshot.not_copied():  # It would be a mixture with the held version.
                 raise StoreError(why)
-            line = line_of(snapshot.draft.digest())
-            snapshot.draft.set_line(line)
+            lineage = lineage_of(snapshot.draft.digest())
+            snapshot.draft.set_lineage(lineage)
             shadow = _prepare_shadow(parts, snapshot.draft.number)
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:
         _patch_and_switch(parts, shadow, _blocks_in(trees, file))
-    return line
+    return lineage
 
 
 def repair_version(parts: StoreParts, held: VersionRow) -> None:

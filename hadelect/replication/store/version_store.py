@@ -27,7 +27,7 @@ from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.versions import BreakCause, Lineage, Version, as_break, newer
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.files.catalog import NOTHING, Catalog, Draft, change_of
+from hadelect.replication.files.catalog import NOTHING, Catalog, PendingVersion, change_of
 from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
@@ -50,7 +50,7 @@ from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy, Sour
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
 from hadelect.replication.store.snapshot import (
-    LineOf,
+    LineageOf,
     Order,
     PathsToCheck,
     Snapshot,
@@ -100,7 +100,7 @@ class Comparison:
 class KeptVersion:
     """A version that can be shown and restored."""
 
-    line: Lineage
+    lineage: Lineage
     taken_at: float  # When it came here; time.time(), for people.
     entries: int
     size: int  # Bytes of its files.
@@ -316,9 +316,9 @@ class Store:
         catalog = self._parts.catalog
         live, shadow = catalog.live_number, catalog.shadow_number
         held, received = catalog.version(live), catalog.version(shadow)
-        self.held = held.line if held is not None else None
+        self.held = held.lineage if held is not None else None
         whole = received is not None and shadow > live and not catalog.has_doubtful()
-        self.received = received.line if received is not None and whole else None
+        self.received = received.lineage if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
         """Drop the versions that are no longer kept. `seen`: the live files match the new one."""
@@ -374,17 +374,18 @@ class Store:
 
     def snapshot(
         self,
-        line_of: LineOf,
+        lineage_of: LineageOf,
         *,
         exact: bool = False,
         accept_empty: bool = False,
         gap: BreakCause | None = None,
         unsaved: bool = False,
     ) -> Lineage | None:
-        """Take a consistent snapshot of the live files, as the version that `line_of` names.
+        """Take a consistent snapshot of the live files, as the version that `lineage_of` names.
 
         Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
-        `line_of`, if nothing has changed; mark() makes a version in that case. `gap` and `unsaved`
+        `lineage_of`, if nothing has changed; mark() makes a version in that case. `gap` and
+        `unsaved`
         are as in the policy's Snapshot. Raises UnstableError, NoRoomToSaveError, and
         EmptyStateError unless `accept_empty`.
         """
@@ -396,7 +397,7 @@ class Store:
                     damage.refill_emptied(self._parts)
             if gap is BreakCause.OTHER_DIRECTORY:
                 self._refuse_unused_directory()
-            name = partial(self._saver.before_version, line_of=line_of, gap=gap)
+            name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
             return self._take(Order(name, exact, accept_empty))
 
     def after_deletion(self) -> Version | None:
@@ -417,15 +418,15 @@ class Store:
         with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
             self._last_writes.compare()
 
-    def last_snapshot(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage | None:
+    def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
         """As an exact snapshot(), after the scheduler has ended. It reads less."""
         self._end_unfinished_work(shadow=False)
         self._comparison = None  # What it reports would only delay the move.
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
-        line = self.snapshot(line_of, exact=exact, unsaved=unsaved)
+        lineage = self.snapshot(lineage_of, exact=exact, unsaved=unsaved)
         self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
-        return line
+        return lineage
 
     def _take(self, order: Order) -> Lineage | None:
         gaps = self._last_writes.gaps()
@@ -434,9 +435,9 @@ class Store:
             self._last_writes.all_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
-        return taken.line
+        return taken.lineage
 
-    def mark(self, line_of: LineOf) -> Lineage:
+    def mark(self, lineage_of: LineageOf) -> Lineage:
         """Make a new version with the held content (the first of a term); costs one commit.
 
         The shadow catches up first, if that is quick. Raises GoneError, and EmptyStateError if the
@@ -452,14 +453,14 @@ class Store:
             raise EmptyStateError(because)
         shadow = catalog.version_of(1 - side)
         with store_errors("the catalog"), catalog.transaction():
-            draft = Draft(catalog)
+            draft = PendingVersion(catalog)
             if shadow > held.id:
                 draft.back_to(held.id)
-            line = line_of(draft.digest())
-            draft.set_line(line)
+            lineage = lineage_of(draft.digest())
+            draft.set_lineage(lineage)
             catalog.mark_complete(draft.number, (0, 1) if shadow == held.id else (side,))
         self._after_new_version()
-        return line
+        return lineage
 
     def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
         """Patch the shadow towards the held version; return whether more is to be done.
@@ -528,7 +529,7 @@ class Store:
 
     # --- Receiving ---
 
-    def receive(self, line: Lineage, base: Version | None) -> IncomingVersion:
+    def receive(self, lineage: Lineage, base: Version | None) -> IncomingVersion:
         """Begin to receive a version, as changes relative to `base` (None: all entries).
 
         Closes an earlier one. The held version may be received again, to repair it. Raises
@@ -539,18 +540,20 @@ class Store:
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
         # Not the whole line: an earlier release has stored ours without its last break.
-        if line.version != held and not newer(line.version, held):
-            raise Refused(f"version {line.version} is not newer than {held}, which is held")
-        if len(line.version.digest) != 64 or set(line.version.digest) - set("0123456789abcdef"):
-            raise Refused(f"version {line.version} has no digest")
+        if lineage.version != held and not newer(lineage.version, held):
+            raise Refused(f"version {lineage.version} is not newer than {held}, which is held")
+        if len(lineage.version.digest) != 64 or set(lineage.version.digest) - set(
+            "0123456789abcdef"
+        ):
+            raise Refused(f"version {lineage.version} has no digest")
         number = self._parts.catalog.need(base).id if base is not None else None
         with store_errors("the catalog"):
-            self._incoming = IncomingVersion(self._parts, line, number, self._read_held)
+            self._incoming = IncomingVersion(self._parts, lineage, number, self._read_held)
         return self._incoming
 
     def install(
         self,
-        line: Lineage,
+        lineage: Lineage,
         save_live: Save | None = None,
         save_held: Save | None = None,
         *,
@@ -563,17 +566,17 @@ class Store:
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         self._doubt_received()
-        if line not in {self.received, self.held}:
-            raise GoneError(f"version {line.version} was not received: nothing is installed")
+        if lineage not in {self.received, self.held}:
+            raise GoneError(f"version {lineage.version} was not received: nothing is installed")
         with self._replacing("STATE_FILE", unsaved=unsaved):
-            self._saver.before_install(line, save_live, save_held)
-            if line == self.received:
+            self._saver.before_install(lineage, save_live, save_held)
+            if lineage == self.received:
                 switch = Switch(self._parts)
                 with self._parts.catalog.transaction():
                     plan = switch.plan()
                 switch.carry_out(plan)
             elif self.look(exact=save_live is not None).dirty:
-                held = self._parts.catalog.need(line.version)
+                held = self._parts.catalog.need(lineage.version)
                 repair_version(self._parts, held)
             else:  # Our scheduler may have written these files, and never synced them.
                 for root in self._parts.roots:
@@ -614,7 +617,7 @@ class Store:
         taken = self._parts.whole_versions()
         kept = chosen(taken, self.keep, time.time())
         return [
-            KeptVersion(one.line, one.taken_at, one.entries, one.size, one.id == live)
+            KeptVersion(one.lineage, one.taken_at, one.entries, one.size, one.id == live)
             for one in taken
             if one.id in kept or one.id == live
         ]
@@ -624,7 +627,9 @@ class Store:
         number = self._parts.catalog.need(version).id
         return (change_of(row) for row in self._parts.reader.rows.of(number))
 
-    def restore(self, source: Version | str, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
+    def restore(
+        self, source: Version | str, lineage_of: LineageOf, *, unsaved: bool = False
+    ) -> Lineage:
         """Make an old version or a saved copy live again, as a break. What it replaces is saved.
 
         Raises GoneError, LockedError, NoRoomToSaveError.
@@ -635,18 +640,18 @@ class Store:
         wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
 
         def name(digest: str) -> Lineage:
-            return as_break(line_of(digest), BreakCause.RESTORED)
+            return as_break(lineage_of(digest), BreakCause.RESTORED)
 
         with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
             self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:
-                    line = restore_files(parts, trees, name)
+                    lineage = restore_files(parts, trees, name)
             else:
-                line = restore_version(parts, wanted, name)
-        return line
+                lineage = restore_version(parts, wanted, name)
+        return lineage
 
-    def adopt(self, line_of: LineOf, *, unsaved: bool = False) -> Lineage:
+    def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a version, as a break. The held version is saved.
 
         Raises EmptyStateError, LockedError, NoRoomToSaveError, UnstableError.
@@ -662,11 +667,13 @@ class Store:
                 raise EmptyStateError(
                     "there is nothing to adopt: no file of STATE_FILE has content"
                 )
-            name = partial(self._saver.before_version, line_of=line_of, gap=BreakCause.ADOPTED)
-            line = self._take(Order(name, exact=True, accept_empty=True, always=True))
-        assert line is not None
+            name = partial(
+                self._saver.before_version, lineage_of=lineage_of, gap=BreakCause.ADOPTED
+            )
+            lineage = self._take(Order(name, exact=True, accept_empty=True, always=True))
+        assert lineage is not None
         self._note_directory(for_good=True)
-        return line
+        return lineage
 
     def save_for_drill(self, because: str) -> SavedCopy | None:
         """Save the held version, if there is one. Raises GoneError, NoRoomToSaveError."""
@@ -715,7 +722,7 @@ class Store:
         A warning names the copy, so that wins if both have this name. Not a copy of an earlier
         release, which held other files than its version, nor one that has lost a file.
         """
-        kept = {str(one.line.version): one.line.version for one in reversed(self.versions())}
+        kept = {str(one.lineage.version): one.lineage.version for one in reversed(self.versions())}
         with store_errors(name):
             copies = self.saved_copies()
             copy = next((one for one in copies if one.is_named(name)), None)

@@ -162,23 +162,23 @@ class Watchers(Observer):
 
 
 def _shown_of(peer: PeerView) -> object:
-    standing = peer.standing
-    if standing is None:
+    peer_state = peer.peer_state
+    if peer_state is None:
         return (peer.version, peer.refused_because)
     return (
         peer.version,
         peer.refused_because,
-        standing.role,
-        standing.term,
-        standing.leader,
-        standing.vote_embargoed,
-        standing.fit,
-        standing.unfit_because,
-        standing.drained,
-        standing.unready_because,
-        standing.faults,
-        standing.controllee,
-        _copy(standing.replica),
+        peer_state.role,
+        peer_state.term,
+        peer_state.leader,
+        peer_state.vote_embargoed,
+        peer_state.fit,
+        peer_state.unfit_because,
+        peer_state.drained,
+        peer_state.unready_because,
+        peer_state.faults,
+        peer_state.controllee,
+        _copy(peer_state.replica),
     )
 
 
@@ -582,8 +582,8 @@ class Commands:
     def _all_know(self, state: State) -> bool:
         """Whether all that are there have said that they know the configuration that we have."""
         config, there = state.record.config, reached(self._rules, state, self._driver.now)
-        standings = [peer.standing for peer in state.peers if peer.name in there]
-        return config is not None and all(one and one.config == config.id for one in standings)
+        peer_states = [peer.peer_state for peer in state.peers if peer.name in there]
+        return config is not None and all(one and one.config == config.id for one in peer_states)
 
     def _silent(self) -> list[Name]:
         state = self._driver.state
@@ -642,8 +642,8 @@ class Commands:
         state = self._driver.state
         config = state.record.config
         assert config is not None
-        standings = [peer.standing for peer in state.peers if peer.name in config.now.voters]
-        others = sum(one is not None and one.config == config.id for one in standings)
+        peer_states = [peer.peer_state for peer in state.peers if peer.name in config.now.voters]
+        others = sum(one is not None and one.config == config.id for one in peer_states)
         lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
     # --- forwarding ----------------------------------------------------------------------------

@@ -18,7 +18,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries import unfit_because
 from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import held
-from hadelect.core.vocabulary import Cause, CommandKind, ControlleeState
+from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.runtime.admin.drill_copy import save_copy
 from hadelect.runtime.admin.proofs import Proofs
@@ -125,7 +125,7 @@ class Drill(Observer):
         return state.controllee.state is ControlleeState.RUNNING
 
     def _is_well(self, state: State) -> bool:
-        has_probe = CommandKind.CHECK in self._driver.rules.errands
+        has_probe = ActionKind.CHECK in self._driver.rules.actions
         return self._runs(state) and (not has_probe or _passes(state))
 
     def _failure(self, state: State) -> str:

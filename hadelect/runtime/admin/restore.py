@@ -26,7 +26,7 @@ from hadelect.core.scheduler.actions import is_pending
 from hadelect.core.scheduler.lifecycle import may_stop
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
-from hadelect.core.vocabulary import CommandKind, ControlleeState, Name
+from hadelect.core.vocabulary import ActionKind, ControlleeState, Name
 from hadelect.pb.control_pb2 import CommandReply, HoldRequest, RestoreStateRequest
 from hadelect.pb.replication_pb2 import FetchCopyReply, FetchCopyRequest, RestoreRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
@@ -198,7 +198,7 @@ class Restorer:
         await self._wait(may_stop, late)
         await self._order_restart(order, stop_only=True)
         await self._wait(
-            lambda state: is_idle(state) and not is_pending(state, CommandKind.POST_STOP), late
+            lambda state: is_idle(state) and not is_pending(state, ActionKind.POST_STOP), late
         )
 
     async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:

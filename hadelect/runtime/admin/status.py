@@ -22,10 +22,10 @@ from hadelect.core.queries import (
     leader_lives,
     leads,
     misfit_leaders,
+    peer_state_of,
     reached,
     reaches,
     seconds,
-    standing_of,
     unfit_because,
 )
 from hadelect.core.replication.versions import Replica, Version, conflicting
@@ -44,7 +44,7 @@ from hadelect.core.texts.sentences import (
     refused,
 )
 from hadelect.core.vocabulary import (
-    CommandKind,
+    ActionKind,
     ControlleeState,
     Millis,
     Name,
@@ -204,10 +204,10 @@ def leads_or_follows(state: State, now: Millis) -> bool:
 
 
 def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
-    rules, standing = facts.rules, standing_of(facts.rules, state, now)
+    rules, peer_state = facts.rules, peer_state_of(facts.rules, state, now)
     row = _row(rules, rules.me, facts.version, facts.config_digest)
-    _put_lasting(row, standing)
-    _put_standing(rules, row, standing)
+    _put_lasting(row, peer_state)
+    _put_peer_state(rules, row, peer_state)
     row.last_heard_seconds = 0.0
     row.controllee.check.CopyFrom(_check(rules, state.check))
     put_replica(row, copy_now(state, now))
@@ -216,7 +216,7 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
 
 def _check(rules: Rules, check: Check) -> CheckStatus:
     """A probe with an unknown outcome changes nothing: the failures before it still count."""
-    if CommandKind.CHECK not in rules.errands or (check.due is None and not check.id):
+    if ActionKind.CHECK not in rules.actions or (check.due is None and not check.id):
         return CheckStatus(state="none")
     if check.failures:
         verdict = "failing"
@@ -233,32 +233,32 @@ def _peer_row(
     if peer.heard_at >= 0:
         row.last_heard_seconds = (now - peer.heard_at) / 1000
     row.role = UNREACHABLE
-    if peer.standing is not None:
-        _put_lasting(row, peer.standing)
+    if peer.peer_state is not None:
+        _put_lasting(row, peer.peer_state)
         put_replica(row, copy_of(state, peer, now))
         if reaches(rules, peer, now):
-            _put_standing(rules, row, peer.standing)
+            _put_peer_state(rules, row, peer.peer_state)
     return row
 
 
-def _put_lasting(row: MemberStatus, standing: PeerState) -> None:
+def _put_lasting(row: MemberStatus, peer_state: PeerState) -> None:
     """What stays true while a member is silent."""
-    row.drained, row.drained_because = standing.drained, standing.drained_because
-    row.term = standing.term
+    row.drained, row.drained_because = peer_state.drained, peer_state.drained_because
+    row.term = peer_state.term
 
 
-def _put_standing(rules: Rules, row: MemberStatus, standing: PeerState) -> None:
+def _put_peer_state(rules: Rules, row: MemberStatus, peer_state: PeerState) -> None:
     """What was true only at its last message."""
-    row.role = standing.role.value
+    row.role = peer_state.role.value
     row.reachable = True
-    row.fit = standing.fit
-    row.unfit_because = standing.unfit_because
-    row.unready_because = standing.unready_because
-    row.faults.extend(standing.faults)
-    row.mute = standing.vote_embargoed
-    row.leader = standing.leader or ""
-    row.hears.extend(standing.hears)
-    row.controllee.CopyFrom(_controllee(rules, standing.controllee))
+    row.fit = peer_state.fit
+    row.unfit_because = peer_state.unfit_because
+    row.unready_because = peer_state.unready_because
+    row.faults.extend(peer_state.faults)
+    row.mute = peer_state.vote_embargoed
+    row.leader = peer_state.leader or ""
+    row.hears.extend(peer_state.hears)
+    row.controllee.CopyFrom(_controllee(rules, peer_state.controllee))
 
 
 def _row(rules: Rules, name: Name, version: str, digest: str) -> MemberStatus:
@@ -295,7 +295,7 @@ def _warnings(
         elif reaches(rules, peer, now) and peer.version not in ("", facts.version):
             yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
     yield from _probe_warning(rules, state.check)
-    heard = [peer.standing for peer in state.peers if reaches(rules, peer, now)]
+    heard = [peer.peer_state for peer in state.peers if reaches(rules, peer, now)]
     for report in filter(None, (state.service, *(says.service for says in heard if says))):
         yield from report.warnings
     ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
@@ -384,9 +384,9 @@ def _is_shut_out(rules: Rules, state: State) -> bool:
 def _anybody_fit(rules: Rules, state: State, now: Millis) -> bool:
     own = not unfit_because(rules, state) and not state.record.drained
     return own or any(
-        peer.standing is not None
-        and peer.standing.fit
-        and not peer.standing.drained
+        peer.peer_state is not None
+        and peer.peer_state.fit
+        and not peer.peer_state.drained
         and reaches(rules, peer, now)
         for peer in state.peers
     )
@@ -558,10 +558,10 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
         if rules.me in rules.voters:
             reply.lines.append(_redundancy(rules, failures_left(rules, state, now)))
         return reply
-    standing = state.peer(name).standing
+    peer_state = state.peer(name).peer_state
     reply.role = UNREACHABLE
-    if standing is not None:
-        reply.term, reply.leader = standing.term, standing.leader or ""
+    if peer_state is not None:
+        reply.term, reply.leader = peer_state.term, peer_state.leader or ""
     reply.lines.extend(lines_of(explain_peer(rules, state, name, now)))
     return reply
 

@@ -330,13 +330,13 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
     match message:
         case core.Hello():
             envelope.hello.CopyFrom(put_hello(message))
-        case core.Report(standing):
-            envelope.report.CopyFrom(pb.Report(standing=put_standing(standing)))
+        case core.Report(peer_state):
+            envelope.report.CopyFrom(pb.Report(standing=put_peer_state(peer_state)))
         case core.Alive():
             envelope.alive.CopyFrom(put_alive(message))
-        case core.AliveAck(term, sent_at, lease, standing):
+        case core.AliveAck(term, sent_at, lease, peer_state):
             ack = pb.AliveAck(
-                term=term, sent_at=sent_at, lease_ms=lease, standing=put_standing(standing)
+                term=term, sent_at=sent_at, lease_ms=lease, standing=put_peer_state(peer_state)
             )
             envelope.alive_ack.CopyFrom(ack)
         case core.Leader(term, lease, secret_hash):
@@ -352,18 +352,18 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
             held = put_replica(replica) if replica else None
             vote = pb.Vote(term=term, sent_at=sent_at, replica=held, mark=put_mark(mark))
             envelope.vote.CopyFrom(vote)
-        case core.Refused(term, refusal, standing):
+        case core.Refused(term, refusal, peer_state):
             refused = pb.Refused(
-                term=term, refusal=REFUSAL_NAMES[refusal], standing=put_standing(standing)
+                term=term, refusal=REFUSAL_NAMES[refusal], standing=put_peer_state(peer_state)
             )
             envelope.refused.CopyFrom(refused)
         case core.Withdraw(term):
             envelope.withdraw.CopyFrom(pb.Withdraw(term=term))
         case core.Resign():
             envelope.resign.CopyFrom(put_resign(message))
-        case core.AskState(asked_at, standing) | core.StateReply(asked_at, standing):
+        case core.AskState(asked_at, peer_state) | core.StateReply(asked_at, peer_state):
             into = envelope.ask_state if type(message) is core.AskState else envelope.state_reply
-            into.CopyFrom(pb.StateRound(round=asked_at, standing=put_standing(standing)))
+            into.CopyFrom(pb.StateRound(round=asked_at, standing=put_peer_state(peer_state)))
         case core.OffersConfig(config):
             envelope.offers_config.CopyFrom(put_pool_config(config))
         case core.HoldsConfig(held):
@@ -430,7 +430,7 @@ def put_pool_settings(settings: PoolSettings) -> pb.PoolSettings:
     return pb.PoolSettings(
         members=settings.members,
         witnesses=settings.witnesses,
-        seats=settings.seats,
+        seats=settings.term_offsets,
         lease_ms=settings.lease_ms,
         hold=put_hold(settings.hold) if settings.hold else None,
         machines=[pb.CountedMachine(member=name, machine=one) for name, one in settings.machines],
@@ -454,7 +454,7 @@ def put_alive(message: core.Alive) -> pb.Alive:
         sent_at=message.sent_at,
         lease_ms=message.lease_ms,
         secret_hash=message.secret_hash,
-        standing=put_standing(message.standing),
+        standing=put_peer_state(message.peer_state),
     )
 
 
@@ -463,14 +463,14 @@ def put_pre_vote(message: core.PreVote) -> pb.PreVote:
         round=message.round,
         silent=put_leadership(message.silent) if message.silent else None,
         proof=put_proof(message.proof) if message.proof else None,
-        standing=put_standing(message.standing),
+        standing=put_peer_state(message.peer_state),
     )
 
 
 def put_pre_vote_reply(message: core.PreVoteReply) -> pb.PreVoteReply:
     refusal = REFUSAL_NAMES[message.refusal] if message.refusal else None
-    standing = put_standing(message.standing)
-    return pb.PreVoteReply(round=message.round, refusal=refusal, standing=standing)
+    peer_state = put_peer_state(message.peer_state)
+    return pb.PreVoteReply(round=message.round, refusal=refusal, standing=peer_state)
 
 
 def put_send_id(message: core.VoteRequest) -> pb.SendId:
@@ -502,42 +502,42 @@ def put_proof(shown: core.DeathProof) -> pb.Proof:
     return pb.Proof(term=shown.term, leader=shown.leader, secret=shown.secret)
 
 
-def put_standing(standing: core.PeerState) -> pb.Standing:
+def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
     return pb.Standing(
-        role=ROLE_NAMES[standing.role],
-        term=standing.term,
-        leader=standing.leader or "",
-        leader_heard_ms=standing.leader_heard_ms,
-        known_term=standing.known_term,
-        blank=standing.never_saw_leader,
-        mute=standing.vote_embargoed,
-        fit=standing.fit,
-        unfit_because=put_words(standing.unfit_because),
-        drained=standing.drained,
-        hears=standing.hears,
+        role=ROLE_NAMES[peer_state.role],
+        term=peer_state.term,
+        leader=peer_state.leader or "",
+        leader_heard_ms=peer_state.leader_heard_ms,
+        known_term=peer_state.known_term,
+        blank=peer_state.never_saw_leader,
+        mute=peer_state.vote_embargoed,
+        fit=peer_state.fit,
+        unfit_because=put_words(peer_state.unfit_because),
+        drained=peer_state.drained,
+        hears=peer_state.hears,
         controllee=pb.Controllee(
-            name=standing.controllee.name,
-            state=STATE_NAMES[standing.controllee.state],
-            pid=standing.controllee.pid,
-            since=standing.controllee.since,
-            restarts=standing.controllee.restarts,
+            name=peer_state.controllee.name,
+            state=STATE_NAMES[peer_state.controllee.state],
+            pid=peer_state.controllee.pid,
+            since=peer_state.controllee.since,
+            restarts=peer_state.controllee.restarts,
         ),
-        replica=put_replica(standing.replica) if standing.replica else None,
-        led=standing.led,
-        longest_lease_ms=standing.longest_lease_ms,
-        config=put_config_id(standing.config) if standing.config != NO_CONFIG else None,
-        drained_because=put_words(standing.drained_because),
-        unready_because=put_words(standing.unready_because),
-        other_mode=standing.other_mode,
-        lock=standing.lock,
-        mark=put_mark(standing.mark),
-        mark_is_stored=standing.mark_is_stored,
-        is_unable=standing.is_unable,
-        declines=standing.declines,
-        has_made_way=standing.has_made_way,
-        twins=standing.twins,
-        faults=fit_warnings(standing.faults),
-        service=put_service(standing.service) if standing.service else None,
+        replica=put_replica(peer_state.replica) if peer_state.replica else None,
+        led=peer_state.led,
+        longest_lease_ms=peer_state.longest_lease_ms,
+        config=put_config_id(peer_state.config) if peer_state.config != NO_CONFIG else None,
+        drained_because=put_words(peer_state.drained_because),
+        unready_because=put_words(peer_state.unready_because),
+        other_mode=peer_state.other_mode,
+        lock=peer_state.lock,
+        mark=put_mark(peer_state.mark),
+        mark_is_stored=peer_state.mark_is_stored,
+        is_unable=peer_state.is_unable,
+        declines=peer_state.declines,
+        has_made_way=peer_state.has_made_way,
+        twins=peer_state.twins,
+        faults=fit_warnings(peer_state.faults),
+        service=put_service(peer_state.service) if peer_state.service else None,
     )
 
 
@@ -591,7 +591,7 @@ def take(envelope: pb.Envelope) -> core.Message:
         case "hello":
             return take_hello(envelope.hello)
         case "report":
-            return core.Report(take_standing(envelope.report))
+            return core.Report(take_peer_state(envelope.report))
         case "alive":
             return take_alive(envelope.alive)
         case "alive_ack":
@@ -635,10 +635,10 @@ def take_short(envelope: pb.Envelope) -> core.Message:
             return core.ProposesLease(lease(proposed.lease_ms), because)
         case "ask_state":
             question = envelope.ask_state
-            return core.AskState(millis(question.round, "round"), take_standing(question))
+            return core.AskState(millis(question.round, "round"), take_peer_state(question))
         case "state_reply":
             answer = envelope.state_reply
-            return core.StateReply(millis(answer.round, "round"), take_standing(answer))
+            return core.StateReply(millis(answer.round, "round"), take_peer_state(answer))
         case "goodbye":
             return core.Goodbye(words(envelope.goodbye.because, "because"))
         case "probe":
@@ -706,11 +706,11 @@ def take_pool_config(message: pb.PoolConfig) -> PoolConfig:
 def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
     members = tuple(Name(text(name, "members")) for name in message.members)
     witnesses = tuple(Name(text(name, "witnesses")) for name in message.witnesses)
-    voters, seats = members + witnesses, tuple(message.seats)
-    if not members or len(set(voters)) < len(voters) or len(set(seats)) != len(voters):
+    voters, term_offsets = members + witnesses, tuple(message.seats)
+    if not members or len(set(voters)) < len(voters) or len(set(term_offsets)) != len(voters):
         raise ProtocolError("config: no list of members, each with a seat of its own")
-    if len(seats) > len(voters) or max(seats) >= TERM_STRIDE:
-        raise ProtocolError(f"config: seats {seats}, at most {TERM_STRIDE - 1} can be")
+    if len(term_offsets) > len(voters) or max(term_offsets) >= TERM_STRIDE:
+        raise ProtocolError(f"config: seats {term_offsets}, at most {TERM_STRIDE - 1} can be")
     held = take_hold(message.hold) if message.HasField("hold") else None
     if held and held.holder not in members:
         raise ProtocolError(f"config: held by {held.holder}, which is no member")
@@ -718,7 +718,7 @@ def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
     if not machines.keys() <= set(voters):
         raise ProtocolError("config: a counted machine belongs to no member")
     lease_ms = lease(message.lease_ms)
-    return PoolSettings(members, witnesses, seats, lease_ms, held, tuple(machines.items()))
+    return PoolSettings(members, witnesses, term_offsets, lease_ms, held, tuple(machines.items()))
 
 
 def take_hold(message: Held) -> Hold:
@@ -746,7 +746,7 @@ def take_alive(message: pb.Alive) -> core.Alive:
         millis(message.sent_at, "sent_at"),
         lease(message.lease_ms),
         digits(message.secret_hash, "secret_hash"),
-        take_standing(message),
+        take_peer_state(message),
     )
 
 
@@ -755,7 +755,7 @@ def take_alive_ack(message: pb.AliveAck) -> core.AliveAck:
         term(message.term),
         millis(message.sent_at, "sent_at"),
         millis(message.lease_ms, "lease_ms"),
-        take_standing(message),
+        take_peer_state(message),
     )
 
 
@@ -770,13 +770,13 @@ def take_pre_vote(message: pb.PreVote) -> core.PreVote:
         millis(message.round, "round"),
         take_leadership(message.silent) if message.HasField("silent") else None,
         take_proof(message.proof) if message.HasField("proof") else None,
-        take_standing(message),
+        take_peer_state(message),
     )
 
 
 def take_pre_vote_reply(message: pb.PreVoteReply) -> core.PreVoteReply:
     refusal = refusal_of(message.refusal) if message.refusal else None
-    return core.PreVoteReply(millis(message.round, "round"), refusal, take_standing(message))
+    return core.PreVoteReply(millis(message.round, "round"), refusal, take_peer_state(message))
 
 
 def take_send_id(message: pb.SendId) -> core.VoteRequest:
@@ -792,7 +792,7 @@ def take_send_id(message: pb.SendId) -> core.VoteRequest:
 
 def take_refused(message: pb.Refused) -> core.Refused:
     refusal = refusal_of(message.refusal)
-    return core.Refused(term(message.term), refusal, take_standing(message))
+    return core.Refused(term(message.term), refusal, take_peer_state(message))
 
 
 def take_resign(message: pb.Resign) -> core.Resign:
@@ -811,49 +811,51 @@ Standing = (
 )
 
 
-def take_standing(within: Standing) -> core.PeerState:
+def take_peer_state(within: Standing) -> core.PeerState:
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")
-    return standing_in(within.standing.SerializeToString())
+    return peer_state_in(within.standing.SerializeToString())
 
 
 @lru_cache(maxsize=TERM_STRIDE)
-def standing_in(data: bytes) -> core.PeerState:
+def peer_state_in(data: bytes) -> core.PeerState:
     """Decode a peer's state. The result is cached, as a peer mostly repeats itself."""
-    standing = pb.Standing.FromString(data)
-    if len(standing.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
-        raise ProtocolError(f"hears: {len(standing.hears)} names, at most {2 * TERM_STRIDE} can be")
+    peer_state = pb.Standing.FromString(data)
+    if len(peer_state.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
+        raise ProtocolError(
+            f"hears: {len(peer_state.hears)} names, at most {2 * TERM_STRIDE} can be"
+        )
     return core.PeerState(
-        role=choice(ROLES, standing.role, "role", Role.ELECTION),
-        term=term(standing.term),
-        leader=named(standing.leader, "leader") if standing.leader else None,
-        leader_heard_ms=millis(standing.leader_heard_ms, "leader_heard_ms"),
-        known_term=term(standing.known_term, "known_term"),
-        never_saw_leader=standing.blank,
-        vote_embargoed=standing.mute,
-        fit=standing.fit,
-        unfit_because=words(standing.unfit_because, "unfit_because"),
-        drained=standing.drained,
-        hears=tuple(named(name, "hears") for name in standing.hears),
-        controllee=take_controllee(standing.controllee),
-        replica=replica_within(standing),
-        led=term(standing.led, "led"),
+        role=choice(ROLES, peer_state.role, "role", Role.ELECTION),
+        term=term(peer_state.term),
+        leader=named(peer_state.leader, "leader") if peer_state.leader else None,
+        leader_heard_ms=millis(peer_state.leader_heard_ms, "leader_heard_ms"),
+        known_term=term(peer_state.known_term, "known_term"),
+        never_saw_leader=peer_state.blank,
+        vote_embargoed=peer_state.mute,
+        fit=peer_state.fit,
+        unfit_because=words(peer_state.unfit_because, "unfit_because"),
+        drained=peer_state.drained,
+        hears=tuple(named(name, "hears") for name in peer_state.hears),
+        controllee=take_controllee(peer_state.controllee),
+        replica=replica_within(peer_state),
+        led=term(peer_state.led, "led"),
         longest_lease_ms=Millis(
-            bounded(standing.longest_lease_ms, "longest_lease_ms", MAX_LEASE_MS)
+            bounded(peer_state.longest_lease_ms, "longest_lease_ms", MAX_LEASE_MS)
         ),
-        config=take_config_id(standing.config),
-        drained_because=words(standing.drained_because, "drained_because"),
-        unready_because=words(standing.unready_because, "unready_because"),
-        other_mode=standing.other_mode,
-        lock=text(standing.lock, "lock", least=0),
-        mark=mark_within(standing),
-        mark_is_stored=standing.mark_is_stored,
-        is_unable=standing.is_unable,
-        declines=standing.declines,
-        has_made_way=standing.has_made_way,
-        twins=tuple(named(name, "twins") for name in standing.twins[: 2 * TERM_STRIDE]),
-        faults=fit_warnings(standing.faults),
-        service=take_service(standing.service) if standing.HasField("service") else None,
+        config=take_config_id(peer_state.config),
+        drained_because=words(peer_state.drained_because, "drained_because"),
+        unready_because=words(peer_state.unready_because, "unready_because"),
+        other_mode=peer_state.other_mode,
+        lock=text(peer_state.lock, "lock", least=0),
+        mark=mark_within(peer_state),
+        mark_is_stored=peer_state.mark_is_stored,
+        is_unable=peer_state.is_unable,
+        declines=peer_state.declines,
+        has_made_way=peer_state.has_made_way,
+        twins=tuple(named(name, "twins") for name in peer_state.twins[: 2 * TERM_STRIDE]),
+        faults=fit_warnings(peer_state.faults),
+        service=take_service(peer_state.service) if peer_state.HasField("service") else None,
     )
 
 

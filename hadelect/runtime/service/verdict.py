@@ -47,8 +47,8 @@ def report_of(rules: Rules, state: State, name: Name | None) -> ServiceReport | 
     """Return the report of a peer that is heard."""
     peer = state.peer(name) if name in rules.peers and name is not None else None
     return (
-        peer.standing.service
-        if peer and peer.standing and reaches(rules, peer, state.now)
+        peer.peer_state.service
+        if peer and peer.peer_state and reaches(rules, peer, state.now)
         else None
     )
 
@@ -116,5 +116,5 @@ def _without_module(rules: Rules, state: State) -> list[str]:
         f"{peer.name} runs without HAD_SCHEDULER, so it checks and repairs nothing; add that line"
         " there, and restart it"
         for peer in heads
-        if peer.standing and peer.standing.service is None and reaches(rules, peer, state.now)
+        if peer.peer_state and peer.peer_state.service is None and reaches(rules, peer, state.now)
     ]

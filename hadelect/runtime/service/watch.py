@@ -30,9 +30,9 @@ from hadelect.core.queries import best_successor, reaches
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import CommandKind, ControlleeState, Name, Outcome
+from hadelect.core.vocabulary import ActionKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
-from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands, Supervisor, call
+from hadelect.runtime.service.actions import ActionDeps, ServiceActions, Supervisor, call
 from hadelect.runtime.service.findings import Findings, Timing
 from hadelect.runtime.service.ledger import MENTIONED_SECONDS, Ledger
 from hadelect.runtime.service.saved_jobs import SavedJobs
@@ -81,7 +81,7 @@ class ServiceWatch(Observer):
         self._deps = deps
         self._driver, self._timing = deps.driver, deps.timing
         self.ledger = Ledger(deps.config().state_dir, deps.warn)
-        self.errands: ServiceErrands | None = None
+        self.actions: ServiceActions | None = None
         self._runs_on: Name | None = None  # The member whose scheduler runs, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end with that run.
         self._killing: asyncio.Task[None] | None = None
@@ -93,8 +93,8 @@ class ServiceWatch(Observer):
         self._report = ServiceReport()
         self._published: ServiceReport | None = None
 
-    def attach(self, supervisor: Supervisor) -> ServiceErrands:
-        deps = ErrandDeps(
+    def attach(self, supervisor: Supervisor) -> ServiceActions:
+        deps = ActionDeps(
             self._service,
             self.ledger,
             self._driver.hear,
@@ -102,11 +102,11 @@ class ServiceWatch(Observer):
             self._deps.config().state_dir / history.FILE,
             self._has_own_probe,
         )
-        self.errands = ServiceErrands(deps, supervisor)
+        self.actions = ServiceActions(deps, supervisor)
         self._publish()
         if not self._driver.rules.never_leads:
             self._deps.readiness(ReadinessChanged(UNPROVED.text))
-        return self.errands
+        return self.actions
 
     async def keep(self) -> None:
         """Run until cancelled."""
@@ -117,11 +117,11 @@ class ServiceWatch(Observer):
         finally:
             for task in (*self._of_run, *filter(None, [self._killing])):
                 task.cancel()
-            if self.errands is not None:
-                self.errands.close()
+            if self.actions is not None:
+                self.actions.close()
 
     def _has_own_probe(self) -> bool:
-        return CommandKind.CHECK.value in dict(self._deps.config().errands)
+        return ActionKind.CHECK.value in dict(self._deps.config().actions)
 
     @property
     def _leads(self) -> bool:
@@ -135,7 +135,7 @@ class ServiceWatch(Observer):
 
     def stepped(self, old: State, new: State) -> None:
         for peer in new.peers if new.peers is not old.peers else ():
-            report = peer.standing.service if peer.standing else None
+            report = peer.peer_state.service if peer.peer_state else None
             if report is not None and self.ledger.hear(report.ids):
                 self._publish()
         self._service.pid = new.controllee.pid
@@ -146,8 +146,8 @@ class ServiceWatch(Observer):
         rules, controllee = self._driver.rules, state.controllee
         if state.leading is None and state.leader is not None and state.leader in rules.others:
             peer = state.peer(state.leader)
-            if peer.standing and reaches(rules, peer, state.now):
-                controllee = peer.standing.controllee
+            if peer.peer_state and reaches(rules, peer, state.now):
+                controllee = peer.peer_state.controllee
         return state.leader if controllee.state is ControlleeState.RUNNING else None
 
     def _begin_run(self, runs_on: Name | None) -> None:
@@ -187,8 +187,8 @@ class ServiceWatch(Observer):
                 generation = answer.generation
                 if was_unserved or not has_served:
                     self._has_news.set()
-                if self._leads and not has_served and self.errands is not None:
-                    self.errands.unanswered = 0
+                if self._leads and not has_served and self.actions is not None:
+                    self.actions.unanswered = 0
                     name = self._driver.rules.identity.controllee
                     self._driver.hear(ServiceLogged(logged(Kind.SERVES, scheduler=name)))
                 has_served = True
@@ -238,9 +238,9 @@ class ServiceWatch(Observer):
 
     def _with_ids(self, look: Look) -> Look:
         """Note the ids that the scheduler has given. Add an obstacle if it gives old ones again."""
-        known, errands = self.ledger.newest, self.errands
-        if errands is not None and errands.unrepaired and self._leads:
-            unrepaired = Obstacle(Severity.WARNING, errands.unrepaired)
+        known, actions = self.ledger.newest, self.actions
+        if actions is not None and actions.unrepaired and self._leads:
+            unrepaired = Obstacle(Severity.WARNING, actions.unrepaired)
             look = replace(look, obstacles=(*look.obstacles, unrepaired))
         if not look.next_id or look.next_id == known.next_id:
             return look
@@ -293,9 +293,9 @@ class ServiceWatch(Observer):
         while True:
             await asyncio.sleep(self._timing.look)
             loss = self.ledger.newest
-            if self.errands is not None and time.time() - loss.lost_at < MENTIONED_SECONDS:
+            if self.actions is not None and time.time() - loss.lost_at < MENTIONED_SECONDS:
                 jobs = await call(partial(saved.new_in, loss), seconds=None)
-                self.errands.tell_of_jobs(() if isinstance(jobs, Exception) else jobs)
+                self.actions.tell_of_jobs(() if isinstance(jobs, Exception) else jobs)
 
     # --- Before a planned move ---
 
@@ -346,7 +346,7 @@ class ServiceWatch(Observer):
         after `scontrol reconfigure`, may have been too young for it, so it then begins anew.
         """
         is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
-        if is_recent or (self.errands is not None and self.errands.follows_crash):
+        if is_recent or (self.actions is not None and self.actions.follows_crash):
             self._trouble_at = time.monotonic()
         told, cleaned = "", (-math.inf, 0)  # The last clean-up was for this trouble and process.
         while True:

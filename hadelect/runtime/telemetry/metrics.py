@@ -218,18 +218,18 @@ class Metrics:
             self.peer_up.labels(peer.name).set(heard)
             silence = (now - peer.heard_at) / 1000 if peer.heard_at >= 0 else float("inf")
             self.peer_heard.labels(peer.name).set(silence)
-            self._peer(peer.name, peer.standing if heard else None)
+            self._peer(peer.name, peer.peer_state if heard else None)
             self.peer_fit.labels(peer.name).set(is_candidate_peer(rules, peer, now))
         leaders = sum(leads(rules, peer, now) for peer in state.peers)
         self.leaders_seen.set(leaders + (state.role is Role.LEADER))
         self.members_fit.set(fit_members(rules, state, now))
         self.redundancy.set(failures_left(rules, state, now))
 
-    def _peer(self, name: Name, standing: PeerState | None) -> None:
-        state = standing.controllee.state if standing else ControlleeState.STOPPED
-        self.peer_leads.labels(name).set(standing is not None and standing.role is Role.LEADER)
-        self.peer_term.labels(name).set(standing.term if standing else 0)
-        self.peer_drained.labels(name).set(standing is not None and standing.drained)
+    def _peer(self, name: Name, peer_state: PeerState | None) -> None:
+        state = peer_state.controllee.state if peer_state else ControlleeState.STOPPED
+        self.peer_leads.labels(name).set(peer_state is not None and peer_state.role is Role.LEADER)
+        self.peer_term.labels(name).set(peer_state.term if peer_state else 0)
+        self.peer_drained.labels(name).set(peer_state is not None and peer_state.drained)
         self.peer_controllee_up.labels(name).set(state is ControlleeState.RUNNING)
         self.peer_stop_failed.labels(name).set(state is ControlleeState.STOP_FAILED)
 

@@ -1,6 +1,6 @@
 """What a daemon of HTCondor gets from hadelect if the administrator has set nothing else."""
 
-from hadelect.config.model import CheckSpec, ErrandSpec
+from hadelect.config.model import ActionSpec, CheckSpec
 
 # HTCondor's daemons trust the other children of their condor_master without a handshake. A
 # negotiator that is no such child tries this with the collector beside it and is refused, for 98 s.
@@ -25,5 +25,5 @@ before=$(usage)
 while sleep 5 && [ "$(usage)" = "$before" ]; do :; done
 """
 # Three failures take longer than its longest wait for a collector (60 s).
-NEGOTIATOR_PROBE = ErrandSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR_RUNS), 30)
+NEGOTIATOR_PROBE = ActionSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR_RUNS), 30)
 NEGOTIATOR_CHECKS = CheckSpec(interval=10, failures=3)

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ErrandSpec, PoolView
+from hadelect.config.model import ActionSpec, Address, CheckSpec, ControlleeSpec, PoolView
 from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.interface import Findings, Program, StatePlace, is_path
@@ -43,7 +43,7 @@ class CondorDaemon(Program):
         own = defaults.FOR_NEGOTIATORS if started == NEGOTIATOR else {}
         return {defaults.FAMILY_SESSION: "False", **own}
 
-    def built_in_probe(self) -> tuple[ErrandSpec, CheckSpec] | None:
+    def built_in_probe(self) -> tuple[ActionSpec, CheckSpec] | None:
         probe = (defaults.NEGOTIATOR_PROBE, defaults.NEGOTIATOR_CHECKS)
         return probe if self.started == NEGOTIATOR else None
 

@@ -94,7 +94,7 @@ class Daemon:
         self.work: list[effects.Work] = []
         self.cancelled: set[int] = set()
         self.fails: dict[type[effects.Work], events.Failure] = {}
-        self.done: list[effects.ErrandDone] = []
+        self.done: list[effects.ActionDone] = []
         self.answers: list[effects.Answer] = []
         self.told: list[effects.Emit] = []
         self.announced: list[effects.Announce] = []
@@ -159,7 +159,7 @@ class Daemon:
     def report(self, effect: effects.Report) -> None:
         self.replica = effect.replica
 
-    def errand_done(self, effect: effects.ErrandDone) -> None:
+    def action_done(self, effect: effects.ActionDone) -> None:
         self.done.append(effect)
 
     def waive(self, _: effects.Waive) -> None:
@@ -249,11 +249,11 @@ class Daemon:
             case effects.Restore():
                 return self.restored(effect)
 
-    def hold(self, line: Lineage, content: Content) -> Lineage:
-        assert line.version.digest == digest_of(content)
-        self.pool.taken(line.version)
-        self.disk.held, self.disk.kept[line.version] = line, content
-        return line
+    def hold(self, lineage: Lineage, content: Content) -> Lineage:
+        assert lineage.version.digest == digest_of(content)
+        self.pool.taken(lineage.version)
+        self.disk.held, self.disk.kept[lineage.version] = lineage, content
+        return lineage
 
     def next(
         self,
@@ -293,38 +293,38 @@ class Daemon:
         saved = self.save(held, gap and saving.before_break(gap), unsaved=effect.unsaved)
         self.disk.received = None  # It was where the new version is copied to.
         self.disk.other_directory = False
-        line = self.hold(self.next(effect, live, gap), live)
-        return events.Snapped(effect.id, line, self.writing, saved)
+        lineage = self.hold(self.next(effect, live, gap), live)
+        return events.Snapped(effect.id, lineage, self.writing, saved)
 
     def fetched(self, effect: effects.Fetch) -> events.Event:
         up = frozenset({self.name, effect.source}) in self.pool.streams
         source = self.pool.daemons.get(effect.source)
         if not up or source is None:
             return events.Failed(effect.id, events.Failure.PEER, "no answer")
-        content = source.disk.kept.get(effect.line.version)
+        content = source.disk.kept.get(effect.lineage.version)
         if content is None:
             return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
-        self.disk.received, self.disk.torn = effect.line, False
-        self.disk.kept[effect.line.version] = content
+        self.disk.received, self.disk.torn = effect.lineage, False
+        self.disk.kept[effect.lineage.version] = content
         return events.Fetched(effect.id)
 
     def installed(self, effect: effects.Install) -> events.Event:
         disk = self.disk
-        if effect.line not in {disk.received, disk.held}:
+        if effect.lineage not in {disk.received, disk.held}:
             return events.Failed(effect.id, events.Failure.GONE, "it was not received")
         if self.writing:
             return events.Failed(effect.id, events.Failure.LOCKED, "a scheduler runs")
         if disk.torn:
             return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
-        new = disk.kept[effect.line.version]
+        new = disk.kept[effect.lineage.version]
         held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
         saved = self.save(held, effect.save_held, unsaved=effect.unsaved)
-        held_stays = effect.save_held or continues(effect.line, disk.held)
+        held_stays = effect.save_held or continues(effect.lineage, disk.held)
         if not live <= new | (held if held_stays else EMPTY):
             saved = self.save(live, effect.save_live, unsaved=effect.unsaved) + saved
         if not (disk.no_room_to_save and effect.unsaved):
             self.pool.replaced(disk, new)
-        disk.live, disk.held, disk.received = new, effect.line, None
+        disk.live, disk.held, disk.received = new, effect.lineage, None
         disk.changed_at, disk.other_directory = self.pool.now, False
         self.after_switch()  # Before it is answered.
         self.after_switch = lambda: None
@@ -346,8 +346,8 @@ class Daemon:
         replaced = [content for content in dict.fromkeys((live, held)) if content != new]
         saved = [one for it in replaced for one in self.save(it, how, unsaved=effect.unsaved)]
         disk.live, disk.received, disk.other_directory = new, None, False
-        line = self.hold(self.next(effect, new, effect.cause), new)
-        return events.Restored(effect.id, line, tuple(saved))
+        lineage = self.hold(self.next(effect, new, effect.cause), new)
+        return events.Restored(effect.id, lineage, tuple(saved))
 
 
 class Pool:
@@ -486,7 +486,7 @@ class Pool:
 
     def prepare(
         self, name: Name, number: Term, known: Version | None = None
-    ) -> effects.ErrandDone | None:
+    ) -> effects.ActionDone | None:
         """A winner asks for its state; None: no answer yet."""
         self.tell(name, number, started=False)
         self.serial += 1
@@ -504,7 +504,7 @@ class Pool:
     def reached(self, name: Name) -> list[Name]:
         return [one for one in self.daemons if frozenset({one, name}) in self.streams]
 
-    def answer(self, name: Name, serial: int = 0) -> effects.ErrandDone | None:
+    def answer(self, name: Name, serial: int = 0) -> effects.ActionDone | None:
         done = [one for one in self.daemons[name].done if one.id == (serial or self.serial)]
         return done[-1] if done else None
 
@@ -534,7 +534,7 @@ class Pool:
         self.tell(name, number, stopped=True)
         self.run()
 
-    def ask_again(self, name: Name, number: Term) -> effects.ErrandDone | None:
+    def ask_again(self, name: Name, number: Term) -> effects.ActionDone | None:
         """A leader whose scheduler has ended asks for its state; None: no answer yet."""
         self.serial += 1
         self.daemons[name].feed(events.Prepare(self.serial, number))
@@ -549,7 +549,7 @@ class Pool:
             assert answer.ok, answer.because
         self.run_controllee(name, number)
 
-    def flush(self, name: Name, number: Term, successor: Name | None) -> effects.ErrandDone | None:
+    def flush(self, name: Name, number: Term, successor: Name | None) -> effects.ActionDone | None:
         """The scheduler is dead."""
         self.running.discard(name)
         self.serial += 1

@@ -248,7 +248,7 @@ def test_a_version_that_is_heard_of_too_late() -> None:
     pool = leading()
     crashed(pool)
     late = Version(FIRST, 3, "1,2")
-    pool.daemons[B].feed(events.Heard(C, Advert(line=pool.disks[C].held, known=late)))
+    pool.daemons[B].feed(events.Heard(C, Advert(lineage=pool.disks[C].held, known=late)))
     pool.run_controllee(B, SECOND)
     words = f"started on {FIRST}.2: {FIRST}.3 was heard of too late, and is given up"
     assert said(pool.daemons[B], Matter.LOSS) == [words]

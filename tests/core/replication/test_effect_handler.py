@@ -11,19 +11,19 @@ from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import Millis, Name, Term
 
-LINE = Lineage(Version(Term(1), 1, "aa"))
+LINEAGE = Lineage(Version(Term(1), 1, "aa"))
 EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
     (effects.Scan(1), "begin"),
-    (effects.OpenTerm(1, LINE, Term(2)), "begin"),
+    (effects.OpenTerm(1, LINEAGE, Term(2)), "begin"),
     (effects.Snapshot(1, None, Term(1), full=True), "begin"),
-    (effects.Fetch(1, Name("cm2"), LINE), "begin"),
-    (effects.Install(1, LINE), "begin"),
-    (effects.Restore(1, LINE.version, LINE, Term(2)), "begin"),
+    (effects.Fetch(1, Name("cm2"), LINEAGE), "begin"),
+    (effects.Install(1, LINEAGE), "begin"),
+    (effects.Restore(1, LINEAGE.version, LINEAGE, Term(2)), "begin"),
     (effects.Cancel(1), "cancel"),
     (effects.CompareInBackground(is_written=True), "compare"),
     (effects.Announce(Name("cm2"), Advert()), "announce"),
     (effects.Report(Replica()), "report"),
-    (effects.ErrandDone(1, ok=True), "errand_done"),
+    (effects.ActionDone(1, ok=True), "action_done"),
     (effects.Waive(), "waive"),
     (effects.Answer(1, ok=True, text=""), "answer"),
     (effects.Persist(Provenance()), "persist"),

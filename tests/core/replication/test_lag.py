@@ -148,8 +148,8 @@ def test_who_led_last_is_current_until_another_leads() -> None:
 def test_the_lower_leader_of_a_split_brain_is_not_believed() -> None:
     pool = leading()
     pool.wait(10_000)
-    line = pool.disks[C].held
-    high, low = Advert(line=line, leads=term(9)), Advert(line=line, leads=term(8))
+    lineage = pool.disks[C].held
+    high, low = Advert(lineage=lineage, leads=term(9)), Advert(lineage=lineage, leads=term(8))
     pool.vote_embargoed |= {A, B}
     pool.daemons[C].feed(events.Heard(A, replace(high, age_ms=Millis(900))))
     pool.now = Millis(pool.now + 5_000)
@@ -955,8 +955,8 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
     pool = leading()
     pool.vote_embargoed.update((A, C))
     pool.wait(20_000)
-    line, since = pool.disks[A].held, Millis(20_000)
-    advert = Advert(line, sure=True, age_ms=since, highest_foreign=SECOND, wrote=FIRST)
+    lineage, since = pool.disks[A].held, Millis(20_000)
+    advert = Advert(lineage, sure=True, age_ms=since, highest_foreign=SECOND, wrote=FIRST)
     pool.daemons[B].feed(events.Heard(A, advert))
     assert lag(pool, B) >= since
 
@@ -1025,7 +1025,7 @@ def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
     """Seed 200870: it was removed on our side, and led on."""
     pool = leads_beyond_a_split()
     daemon = pool.daemons[A]
-    daemon.rules = replace(daemon.rules, members=(A, C), seats=(0, 2))
+    daemon.rules = replace(daemon.rules, members=(A, C), term_offsets=(0, 2))
     daemon.feed(events.Reloaded())
     daemon.feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, A) == UNKNOWN_MS

@@ -1,7 +1,7 @@
 """What becomes of the state in the stories that an administrator would tell."""
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import events, lines
+from hadelect.core.replication import events, lineages
 from hadelect.core.replication.effects import (
     Concern,
     Fetch,
@@ -105,7 +105,7 @@ def test_a_word_of_an_older_version_moves_nobody() -> None:
     pool.write(A, 2)
     pool.begun.clear()
     for name in (A, C):
-        pool.daemons[name].feed(events.Heard(B, Advert(line=older)))
+        pool.daemons[name].feed(events.Heard(B, Advert(lineage=older)))
     pool.run()
     assert not pool.begun
     pool.running.discard(A)
@@ -529,10 +529,10 @@ def test_the_first_version_of_a_term_that_cannot_be_marked() -> None:
 def test_two_contents_at_one_place() -> None:
     """A store was lost: told, and what a copy holds goes aside before the leader's comes."""
     pool = leading()
-    line = pool.disks[A].held
-    assert line
-    other = replace(line, version=replace(line.version, digest="x"))
-    words = Advert(line=other, known=other.version, leads=FIRST)
+    lineage = pool.disks[A].held
+    assert lineage
+    other = replace(lineage, version=replace(lineage.version, digest="x"))
+    words = Advert(lineage=other, known=other.version, leads=FIRST)
     pool.daemons[C].feed(events.Heard(A, words))
     pool.daemons[C].feed(events.Heard(A, words))
     assert len(said(pool.daemons[C], Matter.CONFLICT)) == 1
@@ -549,7 +549,7 @@ def test_a_known_version_is_no_ancestor() -> None:
     held = daemon.state.held
     assert held is not None
     known = Version(SECOND, 33, "f" * 64)
-    onto = lines.line_to_continue(
+    onto = lineages.lineage_to_continue(
         daemon.rules, replace(daemon.state, known=known, peers=()), known.term
     )
     assert onto == Lineage(known, (*held.ends, held.end), held.store)

@@ -929,14 +929,14 @@ def test_who_is_removed_is_no_peer_any_more(failure: events.Failure | None) -> N
     assert isinstance(one.work[0], Fetch)
     if failure:
         one.fails[Fetch] = failure
-    one.rules = replace(one.rules, members=(B, C), seats=(1, 2))
+    one.rules = replace(one.rules, members=(B, C), term_offsets=(1, 2))
     one.feed(events.Reloaded())
     one.do_work()
     one.fails.clear()
     assert [peer.name for peer in one.state.peers] == [C]
     pool.run()
     assert pool.live(B) == [1, 2]
-    one.rules = replace(one.rules, members=(A, B, C), seats=(0, 1, 2))
+    one.rules = replace(one.rules, members=(A, B, C), term_offsets=(0, 1, 2))
     one.feed(events.Reloaded())
     assert [peer.up for peer in one.state.peers] == [False, True]
 

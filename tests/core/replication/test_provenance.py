@@ -14,7 +14,7 @@ from hadelect.core.replication.effects import (
 )
 from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
 from hadelect.core.replication.records import Phase, Provenance
-from hadelect.core.replication.state import Role
+from hadelect.core.replication.state import Activity
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policies import EMPTY, A, B, C, Pool, said, term
@@ -429,7 +429,7 @@ def test_a_start_ends_an_earlier_refusal() -> None:
     daemon.put_live(1)
     pool.run()
     pool.resume(A, FIRST)
-    assert daemon.state.role is Role.WRITING
+    assert daemon.state.activity is Activity.WRITING
 
 
 def test_a_start_on_nothing_stays_quiet_though_its_first_version_fails() -> None:

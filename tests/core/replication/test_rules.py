@@ -9,9 +9,9 @@ POOL = tuple(Name(f"cm{number}") for number in range(1, 10))
 
 def test_a_seat_names_who_wrote_it() -> None:
     """Members keep their seats when others leave: no version changes its author."""
-    rules = ReplicationRules(POOL[2], POOL[1:4], seats=(1, 2, 0))
-    assert rules.seat == 2
-    authors = [rules.leader_of(next_term(Term(64), seat)) for seat in range(4)]
+    rules = ReplicationRules(POOL[2], POOL[1:4], term_offsets=(1, 2, 0))
+    assert rules.term_offset == 2
+    authors = [rules.leader_of(next_term(Term(64), term_offset)) for term_offset in range(4)]
     assert authors == [POOL[3], POOL[1], POOL[2], None]
 
 

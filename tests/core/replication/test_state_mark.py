@@ -282,4 +282,4 @@ def test_a_line_that_an_earlier_release_passed_on_is_still_ours() -> None:
     assert held.origin == Origin(ID)
     bare = Lineage(Version(*held.version.place, held.version.digest), held.ends, held.store)
     pool.daemons[B].feed(events.Heard(C, events.Advert(bare)))
-    assert pool.daemons[B].state.peer(C).advert.line == held
+    assert pool.daemons[B].state.peer(C).advert.lineage == held

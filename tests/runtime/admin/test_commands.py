@@ -6,29 +6,29 @@ from typing import Any
 
 import pytest
 
-from hadelect.config.model import ErrandSpec
+from hadelect.config.model import ActionSpec
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished, Event
+from hadelect.core.events import ActionFinished, Event
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Cause, CommandKind, Outcome, Term
+from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.runtime import supervisor_client
 from tests.runtime.members import addresses, config_of
 
 
-async def test_a_lost_errand_is_over_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_a_lost_action_is_over_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Nothing of it is left that could go off later and end a daemon that has to lead on."""
     monkeypatch.setattr(supervisor_client, "ANSWER_SECONDS", 0.0)
     members = addresses(1)
-    probe = ("CHECK", ErrandSpec("NEGOTIATOR_CHECK", ("/bin/true",), 0.0))
+    probe = ("CHECK", ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 0.0))
     heard: list[Event] = []
     wrong: list[dict[str, Any]] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: wrong.append(context))
-    mine = supervisor_client.Errands(lambda _: None, heard.append, lambda *_: None)
-    mine.configure(replace(config_of(members[0], members, tmp_path), errands=(probe,)))
-    mine.run(Run(1, CommandKind.CHECK, Term(64), Cause.BOOT, None, None))
+    mine = supervisor_client.Actions(lambda _: None, heard.append, lambda *_: None)
+    mine.configure(replace(config_of(members[0], members, tmp_path), actions=(probe,)))
+    mine.run(Run(1, ActionKind.CHECK, Term(64), Cause.BOOT, None, None))
     mine.lose()
     for _ in range(3):  # What is due goes off within a turn.
         await asyncio.sleep(0)
-    assert heard == [CommandFinished(1, Outcome.UNKNOWN, "the supervisor is gone")]
+    assert heard == [ActionFinished(1, Outcome.UNKNOWN, "the supervisor is gone")]
     assert not wrong

@@ -10,8 +10,8 @@ from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
 from hadelect.core.vocabulary import (
+    ActionKind,
     Arbitration,
-    CommandKind,
     ControlleeState,
     Hold,
     Identity,
@@ -58,7 +58,7 @@ LEADS = PeerState(
 def follower() -> State:
     """cm2: follows cm1, which it heard 200 ms ago; never heard the witness."""
     state = boot(RULES, None, False, Millis(50_000)).state
-    heard = replace(state.peer(A), heard_at=Millis(NOW - 200), standing=LEADS, version="0.2.0")
+    heard = replace(state.peer(A), heard_at=Millis(NOW - 200), peer_state=LEADS, version="0.2.0")
     return replace(
         with_peer(state, heard),
         role=Role.PASSIVE,
@@ -137,7 +137,7 @@ def test_nobody_claims_that_a_silent_member_runs_a_controllee() -> None:
 )
 def test_the_probe_of_the_member_that_answers(check: Check, told: str) -> None:
     """Its state, failures in a row and last word; without a probe: none."""
-    facts = replace(FACTS, rules=replace(RULES, errands=(CommandKind.CHECK,)))
+    facts = replace(FACTS, rules=replace(RULES, actions=(ActionKind.CHECK,)))
     state = replace(follower(), check=check)
     own = status_dict(status_of(facts, {}, state, NOW))["members"][1]["controllee"]["check"]
     assert own == {"state": told, "failures": check.failures, "because": check.because}
@@ -185,7 +185,7 @@ def test_two_leaders_are_two() -> None:
     """Nothing is bent to agree: both are named."""
     state = follower()
     also = replace(LEADS, leader=C)
-    state = with_peer(state, replace(state.peer(C), heard_at=NOW, standing=also))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
     warnings = status_of(FACTS, {}, state, NOW).warnings
     assert "2 members say that they lead: cm1:1, cm3:1" in warnings
 
@@ -205,7 +205,7 @@ THEIRS = Replica(Version(Term(64), 5, "ef"), None, ready=True)
 
 def replicating(own: Replica, theirs: Replica | None) -> State:
     state = replace(follower(), replica=own, replica_at=NOW, now=NOW)
-    return with_peer(state, replace(state.peer(A), standing=replace(LEADS, replica=theirs)))
+    return with_peer(state, replace(state.peer(A), peer_state=replace(LEADS, replica=theirs)))
 
 
 def test_copies_of_the_state() -> None:
@@ -374,7 +374,7 @@ def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
     equal = replace(LEADS, role=Role.PASSIVE, replica=THEIRS, longest_lease_ms=Millis(3000))
     state = replicating(THEIRS, THEIRS)
     state = with_peer(
-        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=equal)
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=equal)
     )
     assert lags(state, 1000) == [0, 0]
     assert lags(state, 2000) == [0, 2]

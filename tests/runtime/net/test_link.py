@@ -13,11 +13,11 @@ from hadelect.core.vocabulary import CALL_MS, Arbitration, Identity, Millis, Nam
 from hadelect.runtime.net.peers import Link
 from hadelect.runtime.net.session import Handshake, Session, TwinRefused
 from hadelect.runtime.net.wire import PROTOCOL, Opened
-from tests.core.member import standing
+from tests.core.member import peer_state
 from tests.runtime.net.local_member import first_member
 
-ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", standing(hears=()))
-ACK = AliveAck(Term(64), Millis(0), Millis(3000), standing(hears=()))
+ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", peer_state(hears=()))
+ACK = AliveAck(Term(64), Millis(0), Millis(3000), peer_state(hears=()))
 IDENTITY = Identity("pool", (Name("cm1:1"), Name("cm2:1")), (), Arbitration.NONE, "NEGOTIATOR")
 REPORT = Withdraw(Term(1))  # Nobody answers it.
 

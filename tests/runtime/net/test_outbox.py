@@ -8,7 +8,7 @@ from hadelect.core.messages import Alive, Message, PeerState, Report, Withdraw
 from hadelect.core.vocabulary import Millis, Role, Term
 from hadelect.runtime.net.session import LIMIT, Outbox, Overflow
 
-STANDING = PeerState(
+PEER_STATE = PeerState(
     role=Role.PASSIVE,
     term=Term(0),
     leader=None,
@@ -24,7 +24,7 @@ STANDING = PeerState(
 
 
 def alive(sent_at: int) -> Alive:
-    return Alive(Term(1), Millis(sent_at), Millis(3000), "", STANDING)
+    return Alive(Term(1), Millis(sent_at), Millis(3000), "", PEER_STATE)
 
 
 async def drained(outbox: Outbox) -> list[Message]:
@@ -42,9 +42,9 @@ async def test_a_newer_alive_replaces_an_older_one() -> None:
 async def test_a_newer_report_replaces_an_older_report_only() -> None:
     """An Alive does not replace a Report, nor the other way round."""
     outbox = Outbox()
-    for message in (Report(STANDING), alive(1), Report(STANDING)):
+    for message in (Report(PEER_STATE), alive(1), Report(PEER_STATE)):
         outbox.put(message)
-    assert await drained(outbox) == [alive(1), Report(STANDING)]
+    assert await drained(outbox) == [alive(1), Report(PEER_STATE)]
 
 
 async def test_nothing_else_is_dropped_and_a_full_box_says_so() -> None:

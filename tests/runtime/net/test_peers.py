@@ -23,7 +23,7 @@ from hadelect.runtime.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.net.wire import Wire
 from hadelect.runtime.telemetry.log import RateLimited
 from hadelect.runtime.telemetry.metrics import Metrics
-from tests.core.member import standing
+from tests.core.member import peer_state
 from tests.runtime.members import addresses, until
 
 
@@ -394,7 +394,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
             await end.start()
         await until(lambda: junior.hellos() == 1)
         name = Name(members[0].name)
-        alive = Alive(Term(64), Millis(0), Millis(600), "", standing(hears=()))
+        alive = Alive(Term(64), Millis(0), Millis(600), "", peer_state(hears=()))
         senior.peers.send(Name(members[1].name), alive)
         await until(lambda: junior.heard[-1] == Received(name, alive))
         first = junior.peers.link(name).session

@@ -60,7 +60,7 @@ replicas = st.none() | st.builds(
     problem=printable,
     unreachable=st.lists(st.tuples(named, printable)).map(tuple),
 )
-standings = st.builds(
+peer_states = st.builds(
     core.PeerState,
     term=number,
     leader=st.none() | named,
@@ -99,7 +99,7 @@ agreements = st.builds(
     before=st.none() | st.just(PoolSettings(NAMES[1:], (), (1, 2), Millis(1000))),
 )
 FIELDS: dict[str, st.SearchStrategy[typing.Any]] = {
-    "standing": standings,
+    "peer_state": peer_states,
     "id": ids,
     "replica": replicas,
     "term": number,
@@ -182,7 +182,7 @@ def envelope(**message: typing.Any) -> bytes:
     ).SerializeToString()
 
 
-STANDING = pb.Standing(
+PEER_STATE = pb.Standing(
     role=pb.ROLE_PASSIVE, controllee=pb.Controllee(state=pb.CONTROLLEE_STATE_STOPPED)
 )
 
@@ -211,7 +211,7 @@ def configured(**fields: typing.Any) -> pb.PoolConfig:
 
 def changed(**fields: typing.Any) -> pb.Standing:
     copy = pb.Standing(hears=fields.pop("hears", ()), replica=fields.pop("replica", None))
-    copy.MergeFrom(STANDING)
+    copy.MergeFrom(PEER_STATE)
     for name, value in fields.items():
         setattr(copy, name, value)
     return copy
@@ -248,7 +248,7 @@ def changed(**fields: typing.Any) -> pb.Standing:
         ({"leader": pb.Leader(term=1, lease_ms=2**40)}, "lease_ms: "),
         ({"leader": pb.Leader(term=1, lease_ms=1, secret_hash="xyz")}, "secret_hash: 64"),
         ({"resign": pb.Resign()}, "proof: missing"),
-        ({"refused": pb.Refused(term=1, standing=STANDING)}, "refusal: 0"),
+        ({"refused": pb.Refused(term=1, standing=PEER_STATE)}, "refusal: 0"),
         ({"hello": pb.Hello()}, "pool: 0 characters"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -269,8 +269,8 @@ def test_a_later_version_is_understood() -> None:
     heard = OURS.decode(envelope(refused=refused)).message
     assert isinstance(heard, core.Refused)
     assert heard.refusal is VoteDenial.PROMISED
-    assert heard.standing.role is Role.ELECTION
-    assert heard.standing.controllee.state is ControlleeState.STOPPING
+    assert heard.peer_state.role is Role.ELECTION
+    assert heard.peer_state.controllee.state is ControlleeState.STOPPING
     with pytest.raises(Unheard):
         OURS.decode(envelope() + A_LATER_MESSAGE)
 

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from hadelect.core.effects import Run
-from hadelect.core.vocabulary import Cause, CommandKind, Term
-from hadelect.runtime.service import errands
+from hadelect.core.vocabulary import ActionKind, Cause, Term
+from hadelect.runtime.service import actions
 from tests.runtime.members import until
-from tests.runtime.service.test_errands import Leader
+from tests.runtime.service.test_actions import Leader
 from tests.schedulers.test_torque_service import head_in
 
 
@@ -24,7 +24,7 @@ async def leader(tmp_path, head):
     await leader.serves()
     assert head.run("qsub").stdout == "100.head1\n"
     yield leader
-    leader.errands.close()
+    leader.actions.close()
 
 
 async def ends_well(head):
@@ -32,18 +32,18 @@ async def ends_well(head):
 
 
 async def test_a_planned_stop_ends_it_although_a_job_runs_and_loses_nothing(leader, head):
-    await leader.hook(CommandKind.PRE_STOP)
+    await leader.hook(ActionKind.PRE_STOP)
     await ends_well(head)
     assert not await leader.has_skipped()
     assert leader.ledger.newest.next_id == 101
 
 
 async def test_the_attempts_go_on_after_the_hook_until_it_listens(leader, head, monkeypatch):
-    monkeypatch.setattr(errands, "SHUT_DOWN_SECONDS", 0)
+    monkeypatch.setattr(actions, "SHUT_DOWN_SECONDS", 0)
     head.kill("pbs_server")
     (head.home / "recovering").touch()
     head.start("pbs_server")
-    await leader.hook(CommandKind.PRE_STOP)
+    await leader.hook(ActionKind.PRE_STOP)
     head.daemons["pbs_server"].terminate()
     (head.home / "recovering").unlink()
     await ends_well(head)
@@ -51,17 +51,17 @@ async def test_the_attempts_go_on_after_the_hook_until_it_listens(leader, head, 
 
 
 async def test_no_attempt_is_left_for_the_next_scheduler(leader, head, monkeypatch):
-    monkeypatch.setattr(errands, "SHUT_DOWN_SECONDS", 0)
+    monkeypatch.setattr(actions, "SHUT_DOWN_SECONDS", 0)
     head.kill("pbs_server")
-    await leader.hook(CommandKind.PRE_STOP)
-    attempts = leader.errands._shutting_down
-    await leader.hook(CommandKind.POST_STOP)
+    await leader.hook(ActionKind.PRE_STOP)
+    attempts = leader.actions._shutting_down
+    await leader.hook(ActionKind.POST_STOP)
     assert attempts.done()
 
 
 async def test_the_probe_ends_a_scheduler_that_waits_for_its_end(leader, head):
     head.daemons["pbs_server"].terminate()
-    leader.errands.run(Run(99, CommandKind.CHECK, Term(64), Cause.BOOT))
+    leader.actions.run(Run(99, ActionKind.CHECK, Term(64), Cause.BOOT))
     await until(lambda: head.daemons["pbs_server"].poll() == 0)
     assert not await leader.has_skipped()
 

@@ -6,7 +6,7 @@ from hadelect.core.messages import Report, ServiceReport
 from hadelect.core.vocabulary import Term
 from hadelect.runtime.service.verdict import Sight, unserved_peers, verdict_on
 from hadelect.schedulers.service import Obstacle, Severity
-from tests.core.member import A, B, C, Member, ack, leader_of, rules_of, say_alive, standing
+from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
 
 WELL, UNSERVED = ServiceReport(), ServiceReport("authentication error", Term(64))
 NO_ANSWER = Sight("authentication error")
@@ -20,7 +20,7 @@ def severity(member, sight):
 def follower(me, leaders, others):
     member = Member(rules_of(me, members=(A, B), witnesses=(C,)))
     member.hear(A, say_alive(A, 64, service=leaders))
-    member.hear(C if me == B else B, Report(standing(service=others)))
+    member.hear(C if me == B else B, Report(peer_state(service=others)))
     return member
 
 

@@ -15,7 +15,7 @@ from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
 from hadelect.runtime.telemetry.metrics import Metrics
-from tests.core.member import Member, leader_of, rules_of, standing, with_peer
+from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.runtime.admin.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
 
 # Names and labels that users rely on; tests/test_docs.py checks the complete list.
@@ -99,7 +99,7 @@ def test_a_standby_alone_sees_two_leaders_and_a_stuck_tree() -> None:
     state = follower()
     stuck = Controllee("NEGOTIATOR", ControlleeState.STOP_FAILED)
     also = replace(LEADS, leader=C, controllee=stuck)
-    state = with_peer(state, replace(state.peer(C), heard_at=NOW, standing=also))
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
     text = full().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_leaders_seen") == 2
     assert value(text, f'hadelect_peer_stop_failed{{peer="{C}"}}') == 1
@@ -112,7 +112,7 @@ def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
     state = replace(follower(), replica=replace(THEIRS, lag_ms=Millis(50)), replica_at=NOW)
     copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
     state = with_peer(
-        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=copied)
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=copied)
     )
     text = full().text(RULES, state, Millis(NOW + 700)).decode()
     assert value(text, "hadelect_replica_lag_seconds") == 0.75
@@ -139,7 +139,7 @@ def test_a_leader_tells_of_itself() -> None:
     left = leader.state.leading.authority_until - leader.now
     assert now("lease_remaining_seconds") == left / 1000 > 2
     assert (now("members_fit"), now("redundancy"), now("drained")) == (3, 1, 0)
-    leader.hear(leader.rules.peers[0], Report(standing(fit=False)))
+    leader.hear(leader.rules.peers[0], Report(peer_state(fit=False)))
     assert (now("members_fit"), now("redundancy")) == (2, 1)
     leader.feed(Drain(1, drained=True, because="disk"))
     assert (now("members_fit"), now("drained")) == (1, 1)
@@ -180,7 +180,7 @@ def test_replication_daemons_that_cannot_talk() -> None:
     reached = replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW)
 
     def shown(ours: Replica, theirs: Replica) -> float:
-        peer = replace(reached, standing=replace(LEADS, role=Role.PASSIVE, replica=theirs))
+        peer = replace(reached, peer_state=replace(LEADS, role=Role.PASSIVE, replica=theirs))
         told = replace(with_peer(state, peer), replica=ours)
         return value(full().text(RULES, told, NOW).decode(), name)
 
@@ -209,7 +209,7 @@ def test_warnings_about_copies_are_counted() -> None:
     state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
     warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
     state = with_peer(
-        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, standing=warned)
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)
     )
     text = full().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_replica_warnings") == 1

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from hadelect.schedulers.recipe import SetupError
+from hadelect.setup.carried_file import BEGIN, END, CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority
-from hadelect.setup.parcel import BEGIN, END, Parcel, Purpose, read_parcel
 
 CONF = f"# Grüße, \udcff, {END}\n" + "HAD_LIST = cm1:51450, cm2:51450 \\\r\n" * 40
-PARCEL = Parcel("cm2", Purpose.MEMBER, CONF, Authority.new("pool").issue(["cm2"]), "")
+PARCEL = CarriedFile("cm2", Purpose.MEMBER, CONF, Authority.new("pool").issue(["cm2"]), "")
 TEXT = PARCEL.packed().decode()
 OLD = json.loads(replace(PARCEL, conf="A = 1\n").packed_for_old_release())
 RELEASED = {name: value for name, value in OLD.items() if name != "sha256"}  # As 0.3.0 writes it.
@@ -29,7 +29,7 @@ def file(tmp_path: Path) -> Path:
 def refusal(file: Path, text: str) -> str:
     file.write_text(text)
     with pytest.raises(SetupError) as refused:
-        read_parcel(file)
+        read_carried_file(file)
     assert str(refused.value).startswith(str(file))
     return str(refused.value)
 
@@ -62,7 +62,7 @@ def test_its_lines_are_short_and_ascii():
 )
 def test_it_survives_mail(file: Path, change):
     file.write_bytes(change(TEXT).encode())
-    assert read_parcel(file) == PARCEL
+    assert read_carried_file(file) == PARCEL
 
 
 def test_a_cut_at_any_line_is_noticed(file: Path):
@@ -88,7 +88,7 @@ def test_a_huge_file_is_refused_without_being_read(file: Path):
     file.touch()
     os.truncate(file, 2**36)
     with pytest.raises(SetupError, match=r"cm2\.json is larger than"):
-        read_parcel(file)
+        read_carried_file(file)
 
 
 def test_none_is_written_that_is_too_large_to_be_read():
@@ -99,7 +99,7 @@ def test_none_is_written_that_is_too_large_to_be_read():
 @pytest.mark.parametrize("name", ["missing", "."])
 def test_what_is_no_file(tmp_path: Path, name: str):
     with pytest.raises(SetupError, match="cannot be read"):
-        read_parcel(tmp_path / name)
+        read_carried_file(tmp_path / name)
 
 
 def test_release_0_3_0_finds_the_number_of_a_newer_format():
@@ -110,13 +110,13 @@ def test_release_0_3_0_finds_the_number_of_a_newer_format():
 @pytest.mark.parametrize("body", [OLD, RELEASED])
 def test_the_old_format_opens(file: Path, body: dict):
     file.write_text(json.dumps(body, indent=1).replace("\n", " \r\n"))
-    assert read_parcel(file) == replace(PARCEL, conf="A = 1\n")
+    assert read_carried_file(file) == replace(PARCEL, conf="A = 1\n")
 
 
 @pytest.mark.parametrize("conf", [CONF, f"# {BEGIN}"])
 def test_a_mark_in_the_configuration_does_not_disturb_the_old_format(file: Path, conf: str):
     file.write_bytes(replace(PARCEL, conf=conf).packed_for_old_release())
-    assert read_parcel(file).conf == conf
+    assert read_carried_file(file).conf == conf
 
 
 OTHER = Authority.new("other").issue(["cm2"])

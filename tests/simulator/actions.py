@@ -8,15 +8,15 @@
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished
-from hadelect.core.vocabulary import CommandKind, Outcome
+from hadelect.core.events import ActionFinished
+from hadelect.core.vocabulary import ActionKind, Outcome
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.supervisor import Supervisor
 
 TIME_LIMIT_MS = 2_000
-NOT_HOOKS = (CommandKind.CHECK, CommandKind.FENCE)
+NOT_HOOKS = (ActionKind.CHECK, ActionKind.FENCE)
 WORDS = {
     Outcome.DONE: "exit code 0",
     Outcome.FAILED: "exit code 1",
@@ -24,7 +24,7 @@ WORDS = {
 }
 
 
-class Errands:
+class Actions:
     """Of one life of a supervisor."""
 
     def __init__(self, supervisor: "Supervisor") -> None:
@@ -39,22 +39,22 @@ class Errands:
             self._daemon = daemon
             self._running.clear()
         world, name = self._supervisor.world, self._supervisor.name
-        self._prepared &= run.errand is not CommandKind.PRE_START
-        hooks = [other for other in self._running.values() if other.errand not in NOT_HOOKS]
-        if run.errand not in NOT_HOOKS:
-            world.say(name, f"runs {run.errand.value} ({run.cause.value})")
+        self._prepared &= run.action is not ActionKind.PRE_START
+        hooks = [other for other in self._running.values() if other.action not in NOT_HOOKS]
+        if run.action not in NOT_HOOKS:
+            world.say(name, f"runs {run.action.value} ({run.cause.value})")
             if hooks:
-                world.referees.broken(f"{name} runs {run.errand} beside {hooks[0].errand}")
-        elif run.errand is CommandKind.FENCE:
-            world.say(name, f"runs {run.errand.value} against {run.old}")
+                world.referees.broken(f"{name} runs {run.action} beside {hooks[0].action}")
+        elif run.action is ActionKind.FENCE:
+            world.say(name, f"runs {run.action.value} against {run.old}")
         self._running[run.id] = run
         outcome, length_ms = self._draw(run)
         self._supervisor.later(length_ms, self._ends, daemon, run, outcome)
 
     def nothing_to_do(self, daemon: "Daemon", run: Run) -> None:
         """Taken away by a reload while it waited."""
-        self._prepared |= run.errand is CommandKind.PRE_START
-        self._supervisor.later(1, daemon.told, CommandFinished(run.id, Outcome.DONE, "no command"))
+        self._prepared |= run.action is ActionKind.PRE_START
+        self._supervisor.later(1, daemon.told, ActionFinished(run.id, Outcome.DONE, "no command"))
 
     def demand(self, demanded: bool) -> None:
         self._demanded = demanded
@@ -74,19 +74,19 @@ class Errands:
     def _draw(self, run: Run) -> tuple[Outcome, int]:
         machine = self._supervisor.machine
         world, faults = machine.world, machine.world.faults
-        habit = machine.habits.get(run.errand, "")
+        habit = machine.habits.get(run.action, "")
         tree = machine.tree
-        hangs = run.errand is CommandKind.CHECK and tree is not None and tree.hung
+        hangs = run.action is ActionKind.CHECK and tree is not None and tree.hung
         if (
             hangs
             or habit == "hangs"
-            or (faults.errand_hang and world.dice.random() < faults.errand_hang)
+            or (faults.action_hang and world.dice.random() < faults.action_hang)
         ):
             return Outcome.FAILED, TIME_LIMIT_MS
-        length_ms = world.dice.randint(*faults.errand_ms)
+        length_ms = world.dice.randint(*faults.action_ms)
         if habit == "unknown":
             return Outcome.UNKNOWN, length_ms
-        if habit == "fails" or (faults.errand_fail and world.dice.random() < faults.errand_fail):
+        if habit == "fails" or (faults.action_fail and world.dice.random() < faults.action_fail):
             return Outcome.FAILED, length_ms
         return Outcome.DONE, length_ms
 
@@ -95,10 +95,10 @@ class Errands:
         if daemon is not self._daemon or self._running.pop(run.id, None) is None:
             return
         world, name = self._supervisor.world, self._supervisor.name
-        world.counters[f"{run.errand.value} {outcome.value}"] += 1
-        if run.errand is CommandKind.PRE_START:
+        world.counters[f"{run.action.value} {outcome.value}"] += 1
+        if run.action is ActionKind.PRE_START:
             self._prepared = outcome is Outcome.DONE
         if outcome is not Outcome.DONE:
-            world.referees.causes.happened_to(name, f"{run.errand.value} {outcome.value}")
+            world.referees.causes.happened_to(name, f"{run.action.value} {outcome.value}")
         if daemon.alive:
-            daemon.told(CommandFinished(run.id, outcome, WORDS[outcome]))
+            daemon.told(ActionFinished(run.id, outcome, WORDS[outcome]))

@@ -38,7 +38,7 @@ class Purpose(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Parcel:
+class CarriedFile:
     host: str
     purpose: Purpose
     conf: str  # The text of hadelect.conf.
@@ -81,7 +81,7 @@ class _Damaged(Exception):
     """The text is the cause."""
 
 
-def read_parcel(path: Path) -> Parcel:
+def read_carried_file(path: Path) -> CarriedFile:
     """Raises SetupError."""
     try:
         text = read_file(path)
@@ -94,7 +94,7 @@ def read_parcel(path: Path) -> Parcel:
         body = _body_of(text)
         if body["format"] > FORMAT:
             raise SetupError(f"{path} is of a newer release; install that one here, too")
-        return _parcel_of(body)
+        return _carried_file_of(body)
     except _Damaged as cause:
         raise SetupError(
             f"{path} is damaged: {cause}. Copy it again, or write a new one with"
@@ -145,7 +145,7 @@ def _object_in(text: str) -> dict[str, Any] | None:
     return body if isinstance(body, dict) and isinstance(body.get("format"), int) else None
 
 
-def _parcel_of(body: dict[str, Any]) -> Parcel:
+def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
     """Raises _Damaged."""
     checksum = body.pop("sha256", None)
     if not all(isinstance(value, str | int) for value in body.values()):
@@ -160,7 +160,7 @@ def _parcel_of(body: dict[str, Any]) -> Parcel:
         raise _Damaged("its purpose or the name of its pool is not valid")
     if not identity.is_whole_for(host):
         raise _Damaged("its host, key, certificate and authority do not belong together")
-    return Parcel(host, Purpose(purpose), conf, identity, name)
+    return CarriedFile(host, Purpose(purpose), conf, identity, name)
 
 
 def _text_of(body: dict[str, Any], name: str, encoding: str) -> str:

@@ -16,12 +16,12 @@ from typing import Any, Protocol, TypeVar
 
 from hadelect.config.errors import printable
 from hadelect.core.effects import Cancel, Run
-from hadelect.core.events import CommandFinished, Event, ServiceLogged
+from hadelect.core.events import ActionFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import Cause, CommandKind, Outcome
-from hadelect.runtime.driver import ErrandPort
+from hadelect.core.vocabulary import ActionKind, Cause, Outcome
+from hadelect.runtime.driver import ActionPort
 from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.service import Answer, Counter, LostJob, Service, StartPlan
@@ -43,7 +43,7 @@ class Supervisor(Protocol):
     has_exited_cleanly: bool  # The last run has ended by itself, with exit code 0.
 
     @property
-    def errands(self) -> ErrandPort: ...
+    def actions(self) -> ActionPort: ...
 
 
 async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
@@ -64,7 +64,7 @@ def secure(paths: Sequence[Path]) -> None:
 
 
 @frozen_struct
-class ErrandDeps:
+class ActionDeps:
     service: Service
     ledger: Ledger
     hear: Callable[[Event], None]
@@ -73,10 +73,10 @@ class ErrandDeps:
     has_own_probe: Callable[[], bool]  # The administrator has set <X>_CHECK.
 
 
-class ServiceErrands:
+class ServiceActions:
     """Stands between the driver and the supervisor's commands."""
 
-    def __init__(self, deps: ErrandDeps, supervisor: Supervisor) -> None:
+    def __init__(self, deps: ActionDeps, supervisor: Supervisor) -> None:
         self._deps = deps
         self._supervisor = supervisor
         self._in_hook: dict[int, Run] = {}  # The module's step follows these hooks.
@@ -90,23 +90,23 @@ class ServiceErrands:
         self.unrepaired = ""  # This is a warning if the repair for that start has failed.
 
     def run(self, effect: Run) -> None:
-        if effect.errand is CommandKind.CHECK and not self._deps.has_own_probe():
+        if effect.action is ActionKind.CHECK and not self._deps.has_own_probe():
             self._spawn(self._probe(effect))
-        elif effect.errand is CommandKind.POST_STOP:
+        elif effect.action is ActionKind.POST_STOP:
             self._spawn(self._after_stop(effect))
         else:
-            if effect.errand in (CommandKind.PRE_START, CommandKind.PRE_STOP):
+            if effect.action in (ActionKind.PRE_START, ActionKind.PRE_STOP):
                 self._in_hook[effect.id] = effect
-            self._supervisor.errands.run(effect)
+            self._supervisor.actions.run(effect)
 
     def cancel(self, effect: Cancel) -> None:
         self._in_hook.pop(effect.id, None)
-        self._supervisor.errands.cancel(effect)
+        self._supervisor.actions.cancel(effect)
 
-    def takes(self, ran: CommandFinished) -> bool:
+    def takes(self, ran: ActionFinished) -> bool:
         """Return whether a step follows this hook. The core then hears of both after that step."""
         run = self._in_hook.pop(ran.id, None)
-        if run is not None and run.errand is CommandKind.PRE_STOP:
+        if run is not None and run.action is ActionKind.PRE_STOP:
             self._spawn(self._before_stop(ran))
         elif run is not None and ran.outcome is Outcome.DONE:
             self._spawn(self._before_start(run, ran))
@@ -141,11 +141,11 @@ class ServiceErrands:
             answer = Answer(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
         if answer.is_ending and not has_ended.is_set():
             self._shut_down()
-        self._deps.hear(CommandFinished(run.id, answer.outcome, answer.because))
+        self._deps.hear(ActionFinished(run.id, answer.outcome, answer.because))
 
     # --- A stop ---
 
-    async def _before_stop(self, ran: CommandFinished) -> None:
+    async def _before_stop(self, ran: ActionFinished) -> None:
         await self._step("the step before a stop", self._deps.service.before_stop)
         await asyncio.wait([self._shut_down()], timeout=SHUT_DOWN_SECONDS)
         self._deps.hear(ran)
@@ -185,7 +185,7 @@ class ServiceErrands:
             next_id = service.later_id(saved.next_id, known) if saved else known
             ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
             self._deps.publish()
-        self._supervisor.errands.run(run)
+        self._supervisor.actions.run(run)
 
     async def _last_save(self, began: float | None, ended: float) -> Counter | None:
         """Return the counter if the scheduler has saved its state since its planned stop began.
@@ -203,7 +203,7 @@ class ServiceErrands:
 
     # --- A start ---
 
-    async def _before_start(self, run: Run, ran: CommandFinished) -> None:
+    async def _before_start(self, run: Run, ran: ActionFinished) -> None:
         ledger = self._deps.ledger
         known, self._has_ended = ledger.newest, asyncio.Event()
         is_open = known.serial != 0 and not known.is_closed

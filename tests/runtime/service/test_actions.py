@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.core.effects import Run
-from hadelect.core.events import CommandFinished
-from hadelect.core.vocabulary import Cause, CommandKind, Outcome, Term
-from hadelect.runtime.service import errands
-from hadelect.runtime.service.errands import ErrandDeps, ServiceErrands
+from hadelect.core.events import ActionFinished
+from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
+from hadelect.runtime.service import actions
+from hadelect.runtime.service.actions import ActionDeps, ServiceActions
 from hadelect.runtime.service.ledger import Ledger
 from tests.runtime.members import until
 from tests.schedulers.test_job_ids import State
@@ -26,7 +26,7 @@ class Leader:
         self.heard, self._ran = [], []
         self.ledger = Ledger(home, self.heard.append)
         (home / "history").touch()
-        deps = ErrandDeps(
+        deps = ActionDeps(
             service,
             self.ledger,
             self.heard.append,
@@ -35,25 +35,25 @@ class Leader:
             has_own_probe=lambda: False,
         )
         self.supervisor = SimpleNamespace(
-            prelude=(), has_exited_cleanly=False, errands=SimpleNamespace(run=self._ran.append)
+            prelude=(), has_exited_cleanly=False, actions=SimpleNamespace(run=self._ran.append)
         )
-        self.errands = ServiceErrands(deps, self.supervisor)
+        self.actions = ServiceActions(deps, self.supervisor)
 
     async def hook(self, kind):
         """The administrator has no such hook, so the supervisor reports it as done at once."""
         run = Run(len(self._ran) + 1, kind, Term(64), Cause.HANDOVER)
-        self.errands.run(run)
+        self.actions.run(run)
         await until(lambda: run in self._ran)
-        done = CommandFinished(run.id, Outcome.DONE)
-        if self.errands.takes(done):
+        done = ActionFinished(run.id, Outcome.DONE)
+        if self.actions.takes(done):
             await until(lambda: done in self.heard)
 
     async def serves(self):
-        await self.hook(CommandKind.PRE_START)
-        self.errands.unanswered = 0
+        await self.hook(ActionKind.PRE_START)
+        self.actions.unanswered = 0
 
     async def has_skipped(self):
-        await self.hook(CommandKind.POST_STOP)
+        await self.hook(ActionKind.POST_STOP)
         await self.serves()
         return bool(self.supervisor.prelude)
 
@@ -71,12 +71,12 @@ async def leader(tmp_path):
     os.utime(leader.state.path / "job_state", (1, 1))
     await leader.serves()
     yield leader
-    leader.errands.close()
+    leader.actions.close()
 
 
 @pytest.mark.parametrize("saved", [(), ("job_state",)])
 async def test_a_planned_stop_counts_only_if_the_jobs_were_saved(leader, saved):
-    await leader.hook(CommandKind.PRE_STOP)
+    await leader.hook(ActionKind.PRE_STOP)
     leader.saves(*saved)
     assert await leader.has_skipped() == (not saved)
 
@@ -101,27 +101,27 @@ async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
     jobs.unlink()
     jobs.mkdir()
     assert not await leader.has_skipped()
-    assert "job ids may be given twice" in leader.errands.unrepaired
+    assert "job ids may be given twice" in leader.actions.unrepaired
     jobs.rmdir()
-    await leader.hook(CommandKind.PRE_STOP)
+    await leader.hook(ActionKind.PRE_STOP)
     leader.saves("job_state")
     assert await leader.has_skipped()
-    assert not leader.errands.unrepaired
+    assert not leader.actions.unrepaired
 
 
 async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader, monkeypatch):
-    monkeypatch.setattr(errands, "FAILED_START_SECONDS", math.inf)
-    await leader.hook(CommandKind.PRE_STOP)
+    monkeypatch.setattr(actions, "FAILED_START_SECONDS", math.inf)
+    await leader.hook(ActionKind.PRE_STOP)
     leader.saves("job_state")
-    await leader.hook(CommandKind.POST_STOP)
-    await leader.hook(CommandKind.PRE_START)
+    await leader.hook(ActionKind.POST_STOP)
+    await leader.hook(ActionKind.PRE_START)
     assert not leader.ledger.newest.is_closed
-    await leader.hook(CommandKind.POST_STOP)
+    await leader.hook(ActionKind.POST_STOP)
     assert leader.ledger.newest.is_closed
     assert not await leader.has_skipped()
 
 
 async def test_a_long_run_may_have_served_others_although_it_never_answered_us(leader, monkeypatch):
-    monkeypatch.setattr(errands, "FAILED_START_SECONDS", 0)
-    await leader.hook(CommandKind.PRE_START)
+    monkeypatch.setattr(actions, "FAILED_START_SECONDS", 0)
+    await leader.hook(ActionKind.PRE_START)
     assert await leader.has_skipped()

@@ -23,7 +23,7 @@ def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lin
     """Yield each reachable peer together with its line."""
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
-            yield peer, peer.advert.line
+            yield peer, peer.advert.lineage
 
 
 def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str], ...]:
@@ -45,17 +45,17 @@ def best(
 
     The peer is None if we hold that line intact.
     """
-    line, holder = state.held, None
+    lineage, holder = state.held, None
     for peer, theirs in reachable(rules, state):
         if theirs is None or peer.name in without or state.now < peer.avoid_until:
             continue
-        mine = line.version if line else None
-        mends = state.torn and holder is None and theirs == line
+        mine = lineage.version if lineage else None
+        mends = state.torn and holder is None and theirs == lineage
         if newer(theirs.version, mine) or mends:
-            line, holder = theirs, peer
-        elif holder and theirs == line and peer.advert and peer.advert.leads:
+            lineage, holder = theirs, peer
+        elif holder and theirs == lineage and peer.advert and peer.advert.leads:
             holder = peer
-    return line, holder
+    return lineage, holder
 
 
 def received_version(state: State) -> Version | None:
@@ -74,7 +74,7 @@ def has_heard_all(rules: ReplicationRules, state: State) -> bool:
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
-def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
+def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
     """Return the line that the next version of this term continues.
 
     That is almost always the held line.
@@ -83,23 +83,27 @@ def line_to_continue(rules: ReplicationRules, state: State, term: Term) -> Linea
     version number is used twice. If it was lost before and we have taken versions of that term
     since, only the numbering continues theirs.
     """
-    held = line = state.held
+    held = lineage = state.held
     for _, theirs in reachable(rules, state):
-        last = line.version if line else None
+        last = lineage.version if lineage else None
         if theirs is None or theirs.version.term != term:
             continue
         if newer(theirs.version, last) or conflicting(theirs.version, last):
-            line = theirs
+            lineage = theirs
     known = state.known
-    if known is not None and known.term == term and newer(known, line.version if line else None):
-        same = line is not None and line.version.term == term
-        line = replace(line, version=known) if line and same else Lineage(known)
-    if held is None or line is None or line.version == held.version:
-        return line
+    if (
+        known is not None
+        and known.term == term
+        and newer(known, lineage.version if lineage else None)
+    ):
+        same = lineage is not None and lineage.version.term == term
+        lineage = replace(lineage, version=known) if lineage and same else Lineage(known)
+    if held is None or lineage is None or lineage.version == held.version:
+        return lineage
     if held.version.term == term:
-        return replace(held, version=line.version)
+        return replace(held, version=lineage.version)
     # The live files continue `held`; only the number comes from the peers' line.
-    return replace(held, version=line.version, ends=(*held.ends, held.end)[-ENDS_KEPT:])
+    return replace(held, version=lineage.version, ends=(*held.ends, held.end)[-ENDS_KEPT:])
 
 
 def may_write(state: State, term: Term) -> bool:
