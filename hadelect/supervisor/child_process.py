@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from typing import ClassVar, NoReturn, Protocol
 
-    from hadelect.supervisor.spec import User
+    from hadelect.supervisor.user import User
 
     Environment = dict[str, str]
 

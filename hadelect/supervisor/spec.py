@@ -18,6 +18,7 @@ from hadelect.supervisor.packets import (
     texts,
     truth,
 )
+from hadelect.supervisor.user import User
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -37,21 +38,6 @@ NOT_FOR_CONTROLLEES = (
 
 class ConfigurationError(Exception):
     """The administrator must do something. The text says what."""
-
-
-class User:
-    """The user that a program runs as. The daemon looks it up: name services may hang."""
-
-    __slots__ = ("gid", "groups", "home", "name", "uid")
-
-    def __init__(self, body: Body) -> None:
-        self.name = text(body, "name")
-        self.home = text(body, "home")
-        self.uid = number(body, "uid")
-        self.gid = number(body, "gid")
-        self.groups = [entry for entry in entries(body, "groups") if type(entry) is int]
-        if not 0 <= max(self.uid, self.gid, *self.groups, 0) < 2**32 - 1:
-            raise JunkError("user: no such number of a user or group")
 
 
 class Spec:

@@ -1,0 +1,20 @@
+"""The account under which the supervisor runs a program."""
+
+from __future__ import annotations
+
+from hadelect.supervisor.packets import Body, JunkError, entries, number, text
+
+
+class User:
+    """The user that a program runs as. The daemon looks it up: name services may hang."""
+
+    __slots__ = ("gid", "groups", "home", "name", "uid")
+
+    def __init__(self, body: Body) -> None:
+        self.name = text(body, "name")
+        self.home = text(body, "home")
+        self.uid = number(body, "uid")
+        self.gid = number(body, "gid")
+        self.groups = [entry for entry in entries(body, "groups") if type(entry) is int]
+        if not 0 <= max(self.uid, self.gid, *self.groups, 0) < 2**32 - 1:
+            raise JunkError("user: no such number of a user or group")
