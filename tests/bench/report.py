@@ -1,37 +1,48 @@
 """Writes docs/developer/performance.md: python -m tests.bench.report FILE [DIRECTORY]
 
-All figures come from the results. The words are in report_texts.py.
+The page is for users. The goals and the comparison with another commit are only in the output of
+the bench. The figures come from the results, except for one table that is copied from
+docs/reference/tested.md. The words are in report_texts.py.
 """
 
+import re
 import statistics
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
 from tests.bench import bench_failover, results
 from tests.bench import report_texts as texts
 from tests.bench.blows import Blow, Trial
-from tests.bench.contest import COMMIT, FLOOR, counterpart
+from tests.bench.contest import COMMIT, FLOOR
 from tests.bench.results import Results
-from tests.bench.table import INFINITY, Row, number, percentile, ratio
+from tests.bench.table import Row, number, percentile
 
 ROOT = Path(__file__).parents[2]
+TESTED = ROOT / "docs/reference/tested.md"
+OWN_FAILOVER = "### Beside the schedulers' own failover"  # A heading of TESTED.
 FAILOVERS, GROWTH = "performance-failover.svg", "performance-growth.svg"
-COLUMNS = (Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.DAEMON_FROZEN, Blow.TERM)
+COLUMNS = (Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.DAEMON_FROZEN, Blow.TERM, Blow.HANDOVER)
 
 
 def page(found: Results) -> str:
     parts = (
+        (texts.REAL_SCHEDULERS, own_failover_table()),
         _peers(_without_other_commit(found.trials)),
-        _goals(found),
+        _figures(found.rows, texts.RSYNC, ("new data", "time"), texts.RSYNC_FIGURES),
+        _figures(found.rows, texts.QUEUE, ("what", "measured"), texts.QUEUE_FIGURES),
         _growth(found),
-        _against(found.trials),
         _method(found),
     )
     sections = ("\n".join(part) for part in parts)
     return "\n\n".join([texts.OPENING, *filter(None, sections)]) + "\n"
+
+
+def own_failover_table() -> str:
+    """Return the table of tested.md that compares hadelect with the schedulers' own failover."""
+    paragraphs = TESTED.read_text().split(OWN_FAILOVER)[1].split("\n\n")
+    return next(paragraph for paragraph in paragraphs if paragraph.startswith("|"))
 
 
 def _without_other_commit(trials: Sequence[Trial]) -> list[Trial]:
@@ -49,11 +60,12 @@ def _median(trials: Sequence[Trial]) -> float:
 def _peers(trials: Sequence[Trial]) -> Iterator[str]:
     if not trials:
         return
+    yield texts.PEERS
     yield f"![From the fault to the next scheduler, by system and fault]({FAILOVERS})\n"
     yield from _head("median, ms", *(blow.value for blow in COLUMNS))
     for system in dict.fromkeys(trial.system for trial in trials):
         yield _line(system, *(_cell(_of(trials, system, blow)) for blow in COLUMNS))
-    yield f"\n{texts.PEERS}"
+    yield f"\n{texts.PEERS_EXPLAINED}"
 
 
 def _cell(trials: Sequence[Trial]) -> str:
@@ -63,45 +75,22 @@ def _cell(trials: Sequence[Trial]) -> str:
     return number(_median(trials)) + two
 
 
-def _goals(found: Results) -> Iterator[str]:
-    """The main goals, and any other one that was missed."""
-    yield "## Goals\n"
-    yield _line("what", "goal", "measured", "")
-    yield _line("---", "--:", "--:", "---")
-    for r in _full(found.rows):
-        if r.is_main or r.met is False:
-            reason = texts.REASONS.get(r.what, "The cause is not known.")
-            verdict = "met" if r.met else f"**Missed.** {reason}"
-            yield _line(r.what, *_goal_and_result(r), verdict)
-    for line in found.failed:
-        yield _line(line.replace("|", "/"), "", "", "**Not measured.**")
-
-
-def _goal_and_result(r: Row) -> tuple[str, str]:
-    """The p99 if the goal has one, else the median."""
-    values = r.values or (INFINITY,)
-    if r.goal.p99 == INFINITY:
-        bound, value = r.goal.median, statistics.median(values)
-    else:
-        bound, value = r.goal.p99, percentile(values, 0.99)
-    return f"{bound:g} {r.unit}".strip(), f"{number(value)} {r.unit}".strip()
-
-
-def _full(rows: Sequence[Row]) -> Iterator[Row]:
-    """Rows whose names stand alone: an indented one gets the name of the row that it continues."""
-    head = ""
-    for r in rows:
-        if r.what.startswith(" "):
-            yield replace(r, what=f"{head}: {r.what.strip()}")
-        else:
-            head = r.what
-            yield r
+def _figures(
+    rows: Sequence[Row], opening: str, head: tuple[str, str], figures: Sequence[texts.Figure]
+) -> list[str]:
+    """Return a section with a table of these figures, or no line if none was measured."""
+    lines = []
+    for figure, r in product(figures, rows):
+        if r.values and (match := re.fullmatch(figure.row, r.what)):
+            value = percentile(r.values, 0.99) if figure.is_p99 else statistics.median(r.values)
+            lines.append(_line(match.expand(figure.label), f"{number(value)} {r.unit}"))
+    return [opening, *_head(*head), *lines] if lines else []
 
 
 def _growth(found: Results) -> Iterator[str]:
     if not found.sizes:
         return
-    yield "## Growth\n"
+    yield texts.GROWTH
     yield f"![CPU, packets and failover over the number of members]({GROWTH})\n"
     yield from _head(
         "members", "idle leader, % of a core", "idle standby, % of a core", "daemon killed, ms"
@@ -111,30 +100,19 @@ def _growth(found: Results) -> Iterator[str]:
         yield _line(str(size.members), *map(number, (*costs, statistics.median(size.failover))))
 
 
-def _against(trials: Sequence[Trial]) -> Iterator[str]:
-    """This checkout beside another commit, by mode and fault."""
-    systems = list(dict.fromkeys(t.system for t in trials if t.system.startswith(COMMIT)))
-    if not systems:
-        return
-    commit = systems[0].rpartition(" ")[0]
-    yield f"## Beside {commit}\n"
-    yield from _head("median, ms", "now", commit, "ratio")
-    for system, blow in product(systems, Blow):
-        ours, theirs = _of(trials, counterpart(system), blow), _of(trials, system, blow)
-        if ours and theirs:
-            now, then = _median(ours), _median(theirs)
-            factor = ratio(now, then)
-            what = f"{counterpart(system)}: {blow.value}"
-            yield _line(what, number(now), number(then), "" if factor is None else number(factor))
-
-
 def _method(found: Results) -> Iterator[str]:
     here = found.machine
     command = " ".join(("python -m tests.bench", *found.arguments))
     yield "## Method\n"
-    yield f"One run of {found.seconds / 60:.0f} minutes: `{command}`."
-    yield f"It had {here.cores} cores, {here.memory_gb:.0f} GB, Linux {here.kernel},"
-    yield f"Python {here.python} and keepalived {here.keepalived or '(none)'}."
+    yield f"The figures of the bench come from one run of {found.seconds / 60:.0f} minutes:\n"
+    yield f"    {command}\n"
+    yield f"The machine had {here.cores} cores and {here.memory_gb:.0f} GB of memory."
+    keepalived = f"keepalived {here.keepalived}" if here.keepalived else "no keepalived"
+    yield f"It ran Linux {here.kernel}, Python {here.python} and {keepalived}.\n"
+    if found.failed:
+        yield texts.FAILED
+        yield "".join(f"    {line}\n" for line in found.failed)
+        yield "The other figures were measured as follows:\n"
     yield texts.METHOD
 
 

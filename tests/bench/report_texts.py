@@ -1,51 +1,122 @@
 """The words of docs/developer/performance.md."""
 
+from typing import NamedTuple
+
 OPENING = """# Performance
 
-How long is there no scheduler after a fault? This page compares hadelect with keepalived, with a
-lock file and with the *floor*: one process is killed, and another sees its TCP connection end and
-starts a program. `make performance` writes it. The times with real HTCondor and Slurm are in the
-[README](../../README.md)."""
+This page shows how long users are without a scheduler after a fault, and what hadelect costs.
+It compares hadelect with the schedulers' own failover, with keepalived, with a lock file and with
+rsync. [How hadelect works](../admin/how-it-works.md) explains the words.
+`make performance` writes this page. [Method](#method) has the command and the hardware."""
 
-PEERS = """Each time runs from the fault to the start of the next scheduler. For SIGTERM, a planned
-move, it runs from the end of the old one. **two**: two schedulers ran at once in at least one
-trial. Mode `none` does that by design while the network is split. *never*: no node took over."""
+REAL_SCHEDULERS = """## With real schedulers
 
-# Why a goal is missed, by the name of its row. Shown only if it is.
-STAGES = (
-    "A vote on disk comes first ([stages](architecture.md#one-failover)), and all systems share"
-    " the cores. [Growth](#growth) times a crash in a pool that runs alone."
+In these trials, the leader loses power. The times include the start of the real scheduler. They do
+not come from the bench of this page, but from containers on two virtual cores.
+[What was run with real schedulers](../reference/tested.md#times) has the commands, and many more
+faults.
+"""
+
+PEERS = """## Beside keepalived and a lock file
+
+Here each system keeps a small test program running on one of three machines. A real scheduler adds
+the time that it needs to stop and to start.
+"""
+
+PEERS_EXPLAINED = """The table shows the time from the fault to the start of the next scheduler.
+For SIGTERM and a handover, it shows the time from the end of the old scheduler instead.
+
+- **two** means that two schedulers ran at once in at least one trial. Mode `none` allows that while
+  the network is split.
+- *never* means that no other machine took over.
+- An empty cell was not measured.
+
+The rows are these systems:
+
+- *hadelect none* and *hadelect majority* are hadelect in these two modes, with the default lease of
+  3 s. *fast* and *fastest* are the [presets](../admin/configure.md#timing) with shorter leases.
+- *keepalived* sends an advertisement every 0.1 s or every 1 s.
+- With the *lock file*, each machine tries to lock the same file every 0.1 s or every 1 s. The
+  machine that gets the lock starts the scheduler.
+- The *floor* shows what the hardware allows. One process is killed. Another process sees its TCP
+  connection close, and starts a program.
+
+The columns are these events on the leader:
+
+- *daemon killed*: the system's own daemon gets SIGKILL.
+- *whole node killed*: all processes of the machine get SIGKILL.
+- *link cut*: the machine's network cable is taken off the bridge, and no process is told.
+- *daemon frozen*: the system's own daemon gets SIGSTOP.
+- *SIGTERM*: the daemon is stopped in the normal way.
+- *handover*: somebody runs `hadelect handover`."""
+
+RSYNC = """## Beside rsync
+
+The table shows how long hadelect needs to copy new files to a standby, as a multiple of the time
+that `rsync -a` needs. A figure above 1 means that hadelect is slower. The leader takes a snapshot
+of all new data before it sends any.
+"""
+
+QUEUE = """## With a long queue
+
+A job here is a set of files such as Slurm writes. No real scheduler runs.
+"""
+
+GROWTH = """## With more members
+
+These pools are in mode `majority`, and replicate no state. Each pool runs alone on the machine, so
+its failover can be faster than in the comparison with keepalived.
+"""
+
+
+class Figure(NamedTuple):
+    """A row of the bench that the page shows, if it was measured."""
+
+    row: str  # A regular expression for the name of the row.
+    label: str  # The page's words for it. They may use the groups of `row`.
+    is_p99: bool = False  # The page shows the 99th percentile, and not the median.
+
+
+RSYNC_FIGURES = (Figure(r"first copy of (.+), against rsync", r"\1"),)
+QUEUE_FIGURES = (
+    Figure(
+        r"(.+ jobs): handover, time without a scheduler",
+        r"\1: time without a scheduler in a handover (median)",
+    ),
+    Figure(
+        r"(.+ jobs): lag at (\d+) more a second",
+        r"\1: lag while \2 new jobs arrive each second (99th percentile)",
+        is_p99=True,
+    ),
+    Figure(
+        r"(.+ jobs): peak memory",
+        r"\1: peak memory of a replication daemon (the larger of two)",
+        is_p99=True,
+    ),
+    Figure(
+        r"(.+ jobs): the standby's CPU for one more, against (.+ jobs)",
+        r"\1: the standby's CPU time for one new job, as a multiple of that time with \2",
+    ),
+    Figure(
+        r"(journal of .+): one of (\d+) lines a second -> live there",
+        r"HTCondor's \1: lag while \2 new lines arrive each second (median)",
+    ),
 )
-DRIFT = "The allowance for clock drift takes 20 of those 25 ms, and a vote on disk follows."
-IDLE_CPU = "It also runs the election and two supervising processes, as 0.2.0 did."
-IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run."
-REASONS = {
-    "daemon killed, against the floor": STAGES,
-    "handover, against the floor": STAGES,
-    "hadelect none, fastest: link cut": DRIFT,
-    "hadelect majority, fastest: link cut": DRIFT,
-    "idle leader's CPU, none, against bare gRPC": IDLE_CPU,
-    "idle leader's CPU, majority, against bare gRPC": IDLE_CPU,
-    "idle leader's memory, none, against bare gRPC": IDLE_MEMORY,
-    "idle leader's memory, majority, against bare gRPC": IDLE_MEMORY,
-    "first copy of 1024 MiB, against rsync": "The leader takes a whole snapshot before it sends.",
-}
 
-METHOD = """[testing.md](testing.md#benches) has the options; `make bench` prints every figure.
+FAILED = "These measurements failed, and are missing from the figures:\n"
 
-- Each host is a network namespace on one kernel, so a real network adds its latency. All systems
-  run side by side and get their faults in a random order. While a crash, a handover or a cut
-  at the fastest timings is measured, the others restart nothing.
-- All run the same stand-in for a scheduler, and the kernel gives the times of its start and end.
-  A real scheduler adds the time that it needs to stop and to start.
-- *whole node killed*: SIGKILL for all processes of the host. *link cut*: its cable is taken off
-  the bridge, and no process is told. *frozen*: SIGSTOP.
-- hadelect runs without TLS, with the default lease of 3 s or a
-  [preset](../admin/configure.md#timing). After a cut, the goal is 1.01 x the lease + 25 ms.
-- keepalived uses VRRPv3, unicast and no preemption, and advertises every 0.1 s or 1 s. The lock
-  file is on a local disk, and is tried as often.
-- A copy is complete when the standby has it live, verified and on disk. So rsync is followed by a
-  sync. The jobs are files as Slurm writes them; 100,000 of them are on a tmpfs.
-- *bare gRPC* is a Python process that only exchanges heartbeats with two others. Memory is counted
-  as if no page were shared.
-- Goals are medians; those of lag and peak memory are the 99th percentile."""
+METHOD = """- Each machine is a network namespace on one kernel. A real network adds its latency.
+- In the comparison with keepalived, all systems run side by side, and get their faults in a random
+  order. While a crash, a handover or a cut with the shortest timings is measured, the other systems
+  restart nothing.
+- The options `--trials` and `--long` set the number of trials for each cell of that comparison.
+  `--long` applies to the peers with a period of 1 s, and to hadelect where it waits for a lease of
+  3 s. `--minutes` may end the comparison before all trials are done.
+- The kernel reports the times at which the test program starts and exits.
+- hadelect runs without TLS.
+- keepalived uses VRRPv3 with unicast, and without preemption. The lock file is on a local disk.
+- A copy is complete when the standby has verified the files, and has them in place and on disk. So
+  the time of rsync includes a `sync`.
+- The queue of 100,000 jobs is on a tmpfs.
+
+`make bench` prints many more figures. [Testing](testing.md#benches) explains its options."""

@@ -7,6 +7,23 @@ from dataclasses import dataclass
 
 INFINITY = math.inf
 
+_VOTE = "a vote on disk comes first, and all systems share the cores"
+_DRIFT = "the allowance for clock drift takes 20 of the 25 ms beyond the lease, and a vote follows"
+_IDLE_CPU = "it also runs the election and two supervising processes"
+_IDLE_MEMORY = "Python holds hadelect's code, and two supervising processes run"
+# The known reasons for missed goals, by the name of the row.
+REASONS = {
+    "daemon killed, against the floor": _VOTE,
+    "handover, against the floor": _VOTE,
+    "hadelect none, fastest: link cut": _DRIFT,
+    "hadelect majority, fastest: link cut": _DRIFT,
+    "idle leader's CPU, none, against bare gRPC": _IDLE_CPU,
+    "idle leader's CPU, majority, against bare gRPC": _IDLE_CPU,
+    "idle leader's memory, none, against bare gRPC": _IDLE_MEMORY,
+    "idle leader's memory, majority, against bare gRPC": _IDLE_MEMORY,
+    "first copy of 1024 MiB, against rsync": "the leader takes a whole snapshot before it sends",
+}
+
 
 @dataclass(frozen=True, slots=True)
 class Goal:
@@ -54,7 +71,7 @@ class Row:
     goal: Goal = NOTHING
     blow: str = ""  # Name of a Blow: peers that took the same one are what it is compared to.
     floored: bool = False  # Whether the floor is, too.
-    is_main: bool = False  # performance.md shows it even if its goal is met.
+    is_main: bool = False  # Its verdict says that this is one of the main goals.
 
     @property
     def met(self) -> bool | None:
@@ -116,7 +133,13 @@ def cells(r: Row) -> tuple[str, ...]:
 
 
 def verdict(r: Row) -> str:
-    return {True: "met", False: "MISSED", None: ""}[r.met]
+    """Say whether the goal was met. A missed goal has its reason, if that is known."""
+    if r.met is None:
+        return ""
+    main = " (main goal)" if r.is_main else ""
+    if r.met:
+        return f"met{main}"
+    return f"MISSED{main}: {REASONS[r.what]}" if r.what in REASONS else f"MISSED{main}"
 
 
 def render(rows: Sequence[Row]) -> str:

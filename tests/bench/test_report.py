@@ -1,4 +1,4 @@
-"""docs/developer/performance.md says what was measured, and what was missed."""
+"""docs/developer/performance.md says what users get, and the terminal says which goals were met."""
 
 import math
 import re
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench import report, report_texts, results
+from tests.bench import bench_replication, report, results, table
 from tests.bench.__main__ import Effort, Found, timed, told, told_apart
 from tests.bench.bench_failover import bases, main_goals, ratios, rows
 from tests.bench.bench_growth import Size
@@ -85,58 +85,91 @@ def section(page: str, title: str) -> list[str]:
     return page.partition(f"## {title}\n\n")[2].partition("\n\n## ")[0].splitlines()
 
 
-def goals(found: Results, *given: Row) -> list[str]:
-    return section(report.page(replace(found, rows=given)), "Goals")[2:]
+def printed(found: Results, *given: Row) -> list[str]:
+    """Return the bench's line for each of these rows, with single blanks."""
+    lines = told(replace(found, rows=given)).splitlines()[1 : 1 + len(given)]
+    return [" ".join(line.split()) for line in lines]
 
 
-def test_picture_and_peers_come_first(found: Results) -> None:
-    """Who left its scheduler alive, and who never took over."""
-    first = report.page(found).partition("\n## ")[0].splitlines()
-    assert f"| {OURS} | 12.0 |  |  |  | 20.0 |" in first
-    assert f"| {PEER} | 3000 **two** |  |  | never | 600 |" in first
-    assert "| floor | 4.00 |  |  |  |  |" in first
+def test_the_page_compares_with_the_peers(found: Results) -> None:
+    """It shows who left its scheduler alive, and who never took over."""
+    peers = section(report.page(found), "Beside keepalived and a lock file")
+    assert f"| {OURS} | 12.0 |  |  |  | 20.0 |  |" in peers
+    assert f"| {PEER} | 3000 **two** |  |  | never | 600 |  |" in peers
+    assert "| floor | 4.00 |  |  |  |  |  |" in peers
+
+
+def test_the_manual_has_one_table_of_the_schedulers_own_failover() -> None:
+    """After a change of that table in tested.md, performance.md needs the same change."""
+    own = report.own_failover_table()
+    assert all(name in own for name in ("HTCondor", "Slurm", "TORQUE"))
+    assert own in (report.ROOT / "docs/developer/performance.md").read_text()
+
+
+def test_the_page_has_figures_but_no_goals(found: Results) -> None:
+    given = (
+        bench_replication.against_rsync("1024 MiB", 1.85, Goal(median=1.3)),
+        row("10,000 jobs: peak memory", "MB", [70, 83], Goal(p99=120)),
+        row("10,000 jobs: handover, time without a scheduler", "ms", [1, 2, 9], Goal(median=500)),
+        row("slow", "ms", [3], Goal(median=2)),
+    )
+    page = report.page(replace(found, rows=given))
+    assert section(page, "Beside rsync")[-1] == "| 1024 MiB | 1.85 x |"
+    handover, memory = section(page, "With a long queue")[-2:]
+    assert (handover[-11:], memory[-11:]) == ("| 2.00 ms |", "| 83.0 MB |")
+    assert not re.search(r"\b(goals?|met|missed|slow)\b", page, re.IGNORECASE)
+    assert "## Beside rsync" not in report.page(found)
 
 
 def test_main_goals_are_ratios_in_one_run(found: Results) -> None:
     trials = (*TRIALS, trial(OURS, Blow.HANDOVER, 500.0, gap=20.0))
-    crash, handover = goals(found, *main_goals(trials))
-    assert crash == "| daemon killed, against the floor | 5 x | 3.00 x | met |"
-    assert handover.startswith("| handover, against the floor | 4 x | 5.00 x | **Missed.** ")
+    crash, handover = printed(found, *main_goals(trials))
+    assert crash == "daemon killed, against the floor median ≤ 5 x 3.00 3.50 2.50 3 met (main goal)"
+    assert handover.startswith(
+        "handover, against the floor median ≤ 4 x 5.00 5.00 5.00 1 MISSED (main goal): a vote"
+    )
 
 
-def test_a_missed_goal_is_one_row_with_its_reason(found: Results, monkeypatch) -> None:
-    monkeypatch.setitem(report_texts.REASONS, "slow", "It waits.")
+def test_a_missed_goal_is_printed_with_its_reason(found: Results, monkeypatch) -> None:
+    monkeypatch.setitem(table.REASONS, "slow", "it waits")
+    monkeypatch.setitem(table.REASONS, "quick", "it might wait")
     given = (row("slow", "ms", [1, 1, 3], Goal(p99=2)), row("quick", "ms", [1], Goal(median=2)))
-    assert goals(found, *given) == ["| slow | 2 ms | 3.00 ms | **Missed.** It waits. |"]
+    assert printed(found, *given) == [
+        "slow p99 ≤ 2 ms 1.00 3.00 1.00 3 MISSED: it waits",
+        "quick median ≤ 2 ms 1.00 1.00 1.00 1 met",
+    ]
 
 
 def test_two_at_once_is_a_missed_goal(found: Results) -> None:
-    (line,) = goals(found, *rows([trial(OURS, Blow.DAEMON, 10.0, overlap=2.0)]))
-    assert line.startswith(f"| {OURS}: daemon killed: two at once | 0 ms | 2.00 ms | **Missed.**")
+    trials = (trial(OURS, Blow.DAEMON, 10.0, overlap=2.0),)
+    assert printed(found, *rows(trials))[-1] == "two at once 0 ms 2.00 2.00 2.00 1 MISSED"
+    assert f"| {OURS} | 10.0 **two** |" in report.page(replace(found, trials=trials))
 
 
 def test_a_failed_trial_is_said(found: Results) -> None:
     """A trial that could not be judged is not silently missing."""
     failed = replace(found, failed=("hadelect none, link cut: did not settle",))
-    assert "did not settle" in goals(failed)[0]
+    assert f"    {failed.failed[0]}" in section(report.page(failed), "Method")
     assert "FAILED: hadelect none" in told(failed)
 
 
 def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
-    """It has no goals and a table of its own; the rest of the page does not name it."""
+    """The terminal has its times and the ratios, and the page does not name it."""
     same, other = "commit abc majority", "commit abc none"
     trials = (*TRIALS, trial(same, Blow.DAEMON, 16.0), trial(other, Blow.DAEMON, 99.0))
     crash = named(f"{OURS}: daemon killed")
     assert ratios(crash, trials) == {PEER: 12 / 3000, FLOOR: 3.0, same: 0.75}
-    page = report.page(replace(found, rows=tuple(rows(trials)), trials=trials))
-    line = f"| {OURS}: daemon killed | 12.0 | 16.0 | 0.75 |"
-    assert section(page, "Beside commit abc")[2:] == [line]
-    assert same not in page
+    both = replace(found, trials=trials)
+    lines = printed(both, *rows(trials))
+    assert f"x {same}" in told(both)
+    assert lines[0] == f"{OURS}: daemon killed - ms 12.0 14.0 10.0 3 3.0 0.004 0.75"
+    assert any(line.startswith(f"{same}: daemon killed - ms 16.0") for line in lines)
+    assert report.page(both) == report.page(found)
 
 
 def test_growth_is_a_table(found: Results) -> None:
     """One line per size, the mean of the standbys."""
-    assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "Growth")
+    assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "With more members")
 
 
 @pytest.mark.full
