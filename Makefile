@@ -134,7 +134,7 @@ bench: dev
 	$(PYTHON) -m tests.bench $(BENCH)
 
 # A full run on a quiet machine, and the page with its tables and pictures: docs/developer/performance.md.
-# A missed goal is said there; only a run that cannot measure fails.
+# The bench prints which goals it has missed; only a run that cannot measure fails.
 performance: dev
 	scripts/debian-packages $(DEBIAN) $(PEERS)
 	mkdir -p build
