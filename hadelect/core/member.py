@@ -82,7 +82,7 @@ from hadelect.core.queries import (
     unfit_because,
     unready_because,
     unverified_peer,
-    with_doubt,
+    with_term_warning,
 )
 from hadelect.core.scheduler import actions, cooldown, lifecycle, marks, start_gate
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
@@ -227,16 +227,16 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
     if state.leaving is not None:
         resign.watch_successor(rules, state, state.leaving)
     if state.leading is not None and state.replica is not None:
-        keep_marked(rules, state)
+        update_state_mark(rules, state)
     if state.leaderless is not None:
         hold.go_on(rules, state, state.leaderless)
     if rules.actions:
-        actions.tell_leader(rules, state)
+        actions.notify_of_leader(rules, state)
     if state.ending and state.leading is None:
         resign.write_clean_record(rules, state)
 
 
-def keep_marked(rules: Rules, state: Draft) -> None:
+def update_state_mark(rules: Rules, state: Draft) -> None:
     """Send a new state mark to the voters at once, and start the scheduler when they have it."""
     start_gate.ask_again_if_outdated(rules, state)
     if start_gate.mark_start(rules, state):
@@ -284,7 +284,7 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
         case ControlleeChanged():
             lifecycle.on_controllee(rules, state, event)
         case ActionFinished():
-            lifecycle.on_ran(rules, state, event)
+            lifecycle.on_action_finished(rules, state, event)
         case ReplicaChanged():
             lifecycle.on_replica(rules, state, event)
         case ReplicationLogged():
@@ -327,7 +327,7 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
     if state.durable < state.mode_serial:  # Others wait for it.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
-    lifecycle.store_works(state, written.serial)
+    lifecycle.on_write_succeeded(state, written.serial)
     if has_new_mark:
         marks.on_stored(rules, state)
     candidate.on_own_vote_durable(rules, state, written)
@@ -356,9 +356,9 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
         if view in blocking_misfits(rules, state):
             words += f"; {in_words(reason(Topic.MISFIT, peer=refused.sender))}"
         state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=words)
-    leader.on_misfit_leader(rules, state, refused)
+    leader.on_incompatible_peer(rules, state, refused)
     if hello and state.leading is None:
-        mode.on_misfit(rules, state, hello)
+        mode.on_incompatible_peer(rules, state, hello)
 
 
 def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> None:
@@ -389,14 +389,14 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             candidate.on_probe_reply(rules, state, sender, message)
         case Goodbye():
             state.update_peer(replace(state.peer(sender), gone=True))
-            candidate.count_without(rules, state)
+            candidate.recount_after_goodbye(rules, state)
             resign.resign_if_deserted(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
             if view.peer_state and view.life != life:
                 view = replace(view, peer_state=after_restart(view.peer_state))
             view = replace(view, version=version, life=life, agrees=agrees, machine=message.machine)
-            state.update_peer(heard(view, state.now))
+            state.update_peer(as_heard(view, state.now))
             leader.on_peer_connected(rules, state, sender)
             pool_config.offer_to(state, sender)
         case _:
@@ -411,17 +411,17 @@ def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: M
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
     """Handle a message that proves that the peer is alive. Most carry its PeerState."""
     view, peer_state = state.peer(sender), peer_state_in(message)
-    if not claims_its_own(rules, sender, message):
+    if not uses_own_term(rules, sender, message):
         if sender in rules.guests:  # It leads or stands by another list: only note that.
-            state.update_peer(heard(view, state.now, peer_state))
+            state.update_peer(as_heard(view, state.now, peer_state))
         return  # Otherwise a faulty peer claims the term of another member.
     if peer_state is None:
-        state.update_peer(heard(with_vote(view, message, state.now), state.now))
+        state.update_peer(as_heard(with_vote(view, message, state.now), state.now))
     else:
         if sender == LOCK:
-            watch_for_copy(rules, state, peer_state)
-        view, doubt = with_doubt(state, view, peer_state)
-        state.update_peer(heard(view, state.now, peer_state))
+            watch_for_lock_copy(rules, state, peer_state)
+        view, doubt = with_term_warning(state, view, peer_state)
+        state.update_peer(as_heard(view, state.now, peer_state))
         shorten_embargo(rules, state)
         voter.on_indirect_leader(rules, state, peer_state)
         leader.on_rival_leader(rules, state, sender, peer_state)
@@ -430,7 +430,7 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
     dispatch_message(rules, state, sender, message)
 
 
-def watch_for_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
+def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
     """A leader renews the lock within a lease, an older copy of it, too; only a holder need not. So
     what shows no leader for two leases while one is heard is another directory.
     """
@@ -445,7 +445,7 @@ def watch_for_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
         state.lock_is_copy = True
 
 
-def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
+def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
     """False if the message claims a term that only another member may take."""
     match message:
         case Alive(term) | VoteRequest(term) | Leader(term):
@@ -454,7 +454,7 @@ def claims_its_own(rules: Rules, sender: Name, message: Message) -> bool:
             return True
 
 
-def heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
+def as_heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
     """Mark the peer as alive and compatible. Its last `peer_state` is valid until the next one."""
     view = replace(
         view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""

@@ -86,7 +86,7 @@ def credible(state: State, term: Term) -> bool:
     return term <= proven_term(state) + TERM_LEAP
 
 
-def believed(state: State, *terms: Term) -> Term:
+def highest_credible_term(state: State, *terms: Term) -> Term:
     """The highest of our proven term and those of `terms` that are credible."""
     proven = proven_term(state)
     return Term(max(proven, *(term for term in terms if term <= proven + TERM_LEAP), NO_TERM))
@@ -96,7 +96,7 @@ def known_term(state: State) -> Term:
     """The term that we report: the highest proven, or named by leaders or holders of state."""
     named = [entry.leadership.term for entry in state.known]
     marked = state.record.mark.term if state.record.mark else NO_TERM
-    return believed(state, *named, marked, term_known_to(state.replica))
+    return highest_credible_term(state, *named, marked, term_known_to(state.replica))
 
 
 def term_known_to(copy: Replica | None) -> Term:
@@ -106,7 +106,7 @@ def term_known_to(copy: Replica | None) -> Term:
     return max(copy.known.term if copy.known else NO_TERM, copy.forgotten_term)
 
 
-def with_doubt(
+def with_term_warning(
     state: State, view: PeerView, peer_state: PeerState
 ) -> tuple[PeerView, tuple[Emit, ...]]:
     """Log a peer's impossible term: the same one once, others at most every QUIET_MS."""
@@ -151,7 +151,7 @@ def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
     return tuple([peer for peer in there if might_lead(rules, peer.misfit)])
 
 
-def misfits_in_words(rules: Rules, state: State) -> str:
+def incompatibility_in_words(rules: Rules, state: State) -> str:
     """Why misfits forbid an election here; empty = they do not."""
     for peer in blocking_misfits(rules, state):
         return f"{peer.name} might lead beside us: {peer.refused_because}"
@@ -188,7 +188,7 @@ def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
     return peer.misfit if is_there else None
 
 
-def refuses_as_double(rules: Rules, state: State) -> str:
+def clone_refusal(rules: Rules, state: State) -> str:
     """Why a member that needs no votes must run nothing: it may be a clone. Empty = it may.
 
     This lasts a while after the refusals end: the other one of its name may not know yet.
@@ -316,7 +316,7 @@ def copy_now(state: State, now: Millis) -> Replica | None:
     """Our own copy, with its present age."""
     leads = state.role is Role.LEADER
     fresh = state.replica is not None and not state.replica.problem  # A silent daemon is a problem.
-    return aged(state, state.replica, now - state.replica_at, leads=leads, fresh=fresh)
+    return with_current_lag(state, state.replica, now - state.replica_at, leads=leads, fresh=fresh)
 
 
 def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
@@ -325,7 +325,7 @@ def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
     since = now - peer.copy_reported_at
     lease_ms = peer.peer_state.longest_lease_ms if peer.peer_state and not peer.gone else 0
     fresh = 2 * since < lease_ms  # It reports at least four times in a lease.
-    return aged(state, reported_copy(peer), since, leads=leads, fresh=fresh)
+    return with_current_lag(state, reported_copy(peer), since, leads=leads, fresh=fresh)
 
 
 def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
@@ -342,7 +342,7 @@ def reported_copy(peer: PeerView) -> Replica | None:
     return peer.peer_state.replica if peer.peer_state else None
 
 
-def aged(
+def with_current_lag(
     state: State, copy: Replica | None, since: int, *, leads: bool, fresh: bool
 ) -> Replica | None:
     if copy is None or leads or state.leader is None or (fresh and not copy.lag_ms):
@@ -409,7 +409,9 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
         for peer in state.peers
         if peer.peer_state and (state.started_without_record or reaches(rules, peer, now))
     )
-    return next_term(believed(state, known_term(state), *terms), rules.term_offset(rules.me))
+    return next_term(
+        highest_credible_term(state, known_term(state), *terms), rules.term_offset(rules.me)
+    )
 
 
 def is_vote_embargoed(rules: Rules, state: State, now: Millis) -> bool:
@@ -467,7 +469,7 @@ def waits_because(rules: Rules, state: State) -> str:
         return "not ready yet"
     if state.role is not Role.LEADER and not state.secret_hash:
         return "the supervisor is not ready"
-    if alone := refuses_as_double(rules, state) or lacks_state(rules, state):
+    if alone := clone_refusal(rules, state) or lacks_state(rules, state):
         return alone
     if state.role is Role.LEADER:
         return ""
@@ -475,7 +477,7 @@ def waits_because(rules: Rules, state: State) -> str:
         return lost
     if state.replica is not None and state.replica.problem:
         return state.replica.problem
-    return misfits_in_words(rules, state) or unverified_peer(rules, state)
+    return incompatibility_in_words(rules, state) or unverified_peer(rules, state)
 
 
 def declines(rules: Rules, state: State) -> bool:
@@ -541,7 +543,7 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         # A cooldown ends when no other member could lead.
         unfit = barred_because(rules, state) or waits_because(rules, state)
     if unfit:
-        yield hindrance(Topic.UNFIT, because=unfit, **cooldown(state, now))
+        yield hindrance(Topic.UNFIT, because=unfit, **cooldown_left(state, now))
     if is_drained(state):
         yield drained(state.record.drained_because)
     if state.ending:
@@ -566,7 +568,7 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield hindrance(Topic.JUST_STARTED, unheard=unheard, left_seconds=left)
 
 
-def cooldown(state: State, now: Millis) -> dict[str, float]:
+def cooldown_left(state: State, now: Millis) -> dict[str, float]:
     """How long an unfit member stays away, if time alone makes it fit again."""
     until = state.fitness.until
     return {} if until is None else {"left_seconds": seconds(until - now)}
@@ -594,7 +596,7 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
         if rules.paused:
             return ", ".join(silent) if 2 * len(silent) >= len(rules.electors) else ""
         return ", ".join(silent) if now < asks_until(rules, state) else ""
-    began = now if was_paused(rules, state, now) else state.started_at
+    began = now if was_stalled(rules, state, now) else state.started_at
     if now >= began + longest_lease(rules, state):
         return ""
     return ", ".join(p.name for p in state.peers if p.peer_state is None or p.heard_at < began)
@@ -605,7 +607,7 @@ def asks_until(rules: Rules, state: State) -> Millis:
     return Millis(state.started_at + length)
 
 
-def was_paused(rules: Rules, state: State, now: Millis) -> bool:
+def was_stalled(rules: Rules, state: State, now: Millis) -> bool:
     """Whether this member was not scheduled for a lease: the Tick that reports it comes later."""
     return state.role is not Role.LEADER and now - state.report_due >= rules.lease_ms
 
@@ -724,7 +726,7 @@ def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) ->
     )
 
 
-def senior_wakes(rules: Rules, state: State, now: Millis) -> bool:
+def waits_for_embargoed_senior(rules: Rules, state: State, now: Millis) -> bool:
     """Whether to wait for a senior under a vote embargo, for a lease at most. So the first entry
     leads a new pool, even if it started a moment after the others.
     """

@@ -22,8 +22,8 @@ PROMISES = (
     Mutant(
         "votes against a live leader",
         "core/election/lease.py",
-        "    if leader_lives(state, now) and not is_hearsay(",
-        "    if not leader_lives(state, now) and not is_hearsay(",
+        "    if leader_lives(state, now) and not is_known_only_indirectly(",
+        "    if not leader_lives(state, now) and not is_known_only_indirectly(",
         "one member that is deaf moves the leader (promise 2)",
         test("core/test_voter.py::test_a_live_leader_is_protected"),
     ),
@@ -866,7 +866,7 @@ LOCKS = (
     Mutant(
         "the lock goes to a member that does not know the newest configuration",
         "core/election/lock.py",
-        "            if denial is None and asked.config < claim.config:\n",
+        "            if denial is None and asked.config < current.config:\n",
         "            if False:\n",
         "another member leads although the pool is paused",
         test("core/test_lock.py::test_the_agreed_configuration_lies_beside_the_lock"),
@@ -901,7 +901,7 @@ MISTAKES = (
     Mutant(
         "an older copy of the lock is believed",
         "core/election/lock.py",
-        "        return self._claim.number < self._newest.number\n",
+        "        return self._current.number < self._newest.number\n",
         "        return False\n",
         "it says that nobody leads",
         test("core/test_lock.py"),

@@ -34,8 +34,8 @@ from hadelect.core.queries import (
     obstacle,
     peer_state_of,
     reached,
-    senior_wakes,
     seniors_ahead,
+    waits_for_embargoed_senior,
 )
 from hadelect.core.scheduler import actions
 from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State
@@ -84,8 +84,10 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
-    if obstacle(rules, state, state.now) or (cold and senior_wakes(rules, state, state.now)):
-        state.stand_at = next_look(rules, state)
+    if obstacle(rules, state, state.now) or (
+        cold and waits_for_embargoed_senior(rules, state, state.now)
+    ):
+        state.stand_at = next_check_at(rules, state)
         return
     state.wanted = state.stand_at = None
     state.candidacy = replace(wanted, since=state.now, insisted=0)
@@ -99,7 +101,7 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
             assert_never(wanted.phase)
 
 
-def next_look(rules: Rules, state: State) -> Millis:
+def next_check_at(rules: Rules, state: State) -> Millis:
     promise = active_promise(state, state.now)
     instants = [Millis(state.now + rules.round_ms)]
     if promise:
@@ -164,7 +166,7 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
     state.send(rules.peers, PreVote(state.now, candidacy.silent, candidacy.proof, peer_state))
     asked = replace(candidacy, phase=Phase.PREVOTE, since=state.now)
     state.candidacy = replace(asked, grants=(rules.me,), refusals=())
-    count(rules, state, over=False)
+    count_answers(rules, state, over=False)
 
 
 def start_vote(rules: Rules, state: Draft) -> None:
@@ -241,7 +243,7 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
     elif reply.refusal is VoteDenial.LEADER_ALIVE and leadership not in state.released:
         on_leader_elsewhere(rules, state, sender, reply)
     else:
-        tally(rules, state, sender, reply.refusal)
+        note_answer(rules, state, sender, reply.refusal)
 
 
 def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
@@ -288,7 +290,7 @@ def on_vote(rules: Rules, state: Draft, sender: Name, vote: Vote) -> None:
     if candidacy is None or candidacy.phase is not Phase.VOTE:
         return
     if (vote.term, vote.sent_at) == (candidacy.term, candidacy.since):
-        tally(rules, state, sender, None)
+        note_answer(rules, state, sender, None)
 
 
 def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> None:
@@ -298,7 +300,7 @@ def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> No
     if refused.refusal is VoteDenial.OLD_TERM and credible(state, refused.peer_state.known_term):
         start_vote(rules, state)  # Its PeerState has told us a higher term.
     else:
-        tally(rules, state, sender, refused.refusal)
+        note_answer(rules, state, sender, refused.refusal)
 
 
 def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
@@ -306,20 +308,20 @@ def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
     if candidacy is None or candidacy.phase is not Phase.VOTE or written.serial < candidacy.serial:
         return
     if rules.me not in candidacy.grants:
-        tally(rules, state, rules.me, None)
+        note_answer(rules, state, rules.me, None)
 
 
-def tally(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
+def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
     candidacy = state.candidacy
     assert candidacy is not None
     if refusal is None:
         state.candidacy = candidacy.with_grant(sender)
     else:
         state.candidacy = candidacy.with_refusal(sender, refusal)
-    count(rules, state, over=False)
+    count_answers(rules, state, over=False)
 
 
-def count(rules: Rules, state: Draft, *, over: bool) -> None:
+def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
     """Enough grants: go on. No chance, or the round is over: give up. Otherwise wait."""
     candidacy = state.candidacy
     assert candidacy is not None
@@ -333,10 +335,10 @@ def count(rules: Rules, state: Draft, *, over: bool) -> None:
         give_up(rules, state, candidacy)
 
 
-def count_without(rules: Rules, state: Draft) -> None:
+def recount_after_goodbye(rules: Rules, state: Draft) -> None:
     """A peer left on purpose: do not wait for its answer."""
     if state.candidacy and state.candidacy.phase in (Phase.PREVOTE, Phase.VOTE):
-        count(rules, state, over=False)
+        count_answers(rules, state, over=False)
 
 
 def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
@@ -374,7 +376,7 @@ def tick_election(rules: Rules, state: Draft) -> None:
     if state.now < round_end(rules, candidacy):
         resend_to_refusers(state, candidacy)
     else:
-        count(rules, state, over=True)
+        count_answers(rules, state, over=True)
 
 
 # --- What the answers mean: won, lost, or wait ---

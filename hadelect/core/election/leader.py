@@ -24,13 +24,13 @@ from hadelect.core.events import PeerRefused, Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
 from hadelect.core.queries import (
+    clone_refusal,
     credible,
     last_led,
     next_own_term,
     outranks,
     peer_state_of,
     reaches,
-    refuses_as_double,
     yields_to,
 )
 from hadelect.core.replication.versions import UNREPLICATED, StateMark
@@ -160,7 +160,7 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
     if rival in state.released or peer_state.leader_heard_ms >= rules.lease_ms:
         return
     itself = told_by == rival.leader
-    if disowned(rules, state, rival) or not (itself or credible(state, rival.term)):
+    if is_superseded(rules, state, rival) or not (itself or credible(state, rival.term)):
         return
     if rules.counts_votes:
         if rival.term > state.term:
@@ -187,7 +187,7 @@ def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) 
     return False
 
 
-def disowned(rules: Rules, state: State, rival: Leadership) -> bool:
+def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
     """Whether the other leader itself says that it follows a later leadership. Then a third
     member's report about it was delayed.
     """
@@ -218,7 +218,7 @@ def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> No
     change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, event)
 
 
-def on_misfit_leader(rules: Rules, state: Draft, refused: PeerRefused) -> None:
+def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     """A peer refuses this leader: see queries.py."""
     rival = refused.hello
     if state.leading is None or rival is None:
@@ -226,7 +226,7 @@ def on_misfit_leader(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     is_rival = rival.role is Role.LEADER and not rival.double
     if is_rival and yields_to(rules, refused.sender, rival.identity):
         event = logged(Kind.YIELDS_TO_MISFIT, rival=refused.sender)
-    elif because := refuses_as_double(rules, state):
+    elif because := clone_refusal(rules, state):
         event = logged(Kind.MAY_BE_CLONE, because=because)
     else:
         return

@@ -123,7 +123,7 @@ def grant_refusal(
         return VoteDenial.DEACTIVATED
     if state.role is Role.LEADER:
         return VoteDenial.LEADER_ALIVE
-    if leader_lives(state, now) and not is_hearsay(state, proof):
+    if leader_lives(state, now) and not is_known_only_indirectly(state, proof):
         return VoteDenial.LEADER_ALIVE
     if state.controllee.state is not ControlleeState.STOPPED:
         return VoteDenial.PROMISED
@@ -146,7 +146,7 @@ def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
     return promise.leader == sender and promise.life in {"", state.peer(sender).life}
 
 
-def is_hearsay(state: State, proof: DeathProof | None) -> bool:
+def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
     """Whether only other members told us of the leader whose end the candidate can prove. We cannot
     check the proof without the hash; but then we owe that leader no promise either.
     """
@@ -260,13 +260,13 @@ def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) ->
     until = Millis(ack.sent_at + lease_ms)
     due = Millis(until - claimed_margin(rules, lease_ms))
     acked, safe = (
-        latest(rules, leading.acked, sender, until),
-        latest(rules, leading.safe, sender, due),
+        with_later_time(rules, leading.acked, sender, until),
+        with_later_time(rules, leading.safe, sender, due),
     )
     return replace(leading, acked=acked, safe=safe)
 
 
-def latest(
+def with_later_time(
     rules: Rules, known: tuple[tuple[Name, Millis], ...], sender: Name, instant: Millis
 ) -> tuple[tuple[Name, Millis], ...]:
     """The sender's time never moves back. The result is in the order of the list."""

@@ -140,19 +140,19 @@ class Lock:
     """The lock, as one member sees it."""
 
     def __init__(
-        self, me: Name, mark: int, found: Record | None = None, *, replicates: bool = False
+        self, me: Name, suffix: int, found: Record | None = None, *, replicates: bool = False
     ) -> None:
-        """`mark`: below MARKS, by chance. `found`: the record of an earlier run since this machine
-        has booted, which may have held the lock.
+        """`suffix`: below MARKS, by chance. `found`: the record of an earlier run since this
+        machine has booted, which may have held the lock.
         """
         self._me = me
-        self._mark = mark
+        self._suffix = suffix
         self._replicates = replicates
         self._now = Millis(0)  # When the last answer came.
         self._seen: LockState | None = None
         self._seen_at = Millis(0)  # When it was seen first.
         self._newest = LockState(0)  # Of all that were seen.
-        self._pools = ""  # The lock that a leader was last heard to use.
+        self._pool_lock = ""  # The lock that a leader was last heard to use.
         self._writes_until = Millis(0)  # A write has worked: the next proof is due then.
         # The last term in which we took the lock.
         self._taken = found.promised_term if found and found.promised_to == me else NO_TERM
@@ -163,11 +163,12 @@ class Lock:
         """What the lock says to this message of its member."""
         if not isinstance(message, ANSWERED):
             return ()
-        if isinstance(message, Report) and message.peer_state.lock not in ("", self._pools):
+        if isinstance(message, Report) and message.peer_state.lock not in ("", self._pool_lock):
             yield from self._ask(Remember(message.peer_state.lock))
-            self._pools = message.peer_state.lock
+            self._pool_lock = message.peer_state.lock
         if not (isinstance(message, Alive | OffersConfig) and self._holds):
-            yield from self._look()  # The holder learns from its rename whether the name is old.
+            # The holder need not read the name: its rename fails if the name has changed.
+            yield from self._read_name()
         match message:
             case Alive():
                 return (yield from self._renew(message))
@@ -175,12 +176,12 @@ class Lock:
                 return (yield from self._vote(message))
             case PreVote(round, _, proof, peer_state):
                 reply = PreVoteReply(round, self._denial(proof), self._state())
-                return (reply, *(yield from self._news(peer_state.config)))
+                return (reply, *(yield from self._newer_config(peer_state.config)))
             case Report(peer_state):
                 yield from self._prove_writes(peer_state.longest_lease_ms)
-                return (Report(self._state()), *(yield from self._news(peer_state.config)))
+                return (Report(self._state()), *(yield from self._newer_config(peer_state.config)))
             case OffersConfig(config):
-                return (yield from self._keep(config))
+                return (yield from self._store_config(config))
             case Resign(DeathProof(term)) | Withdraw(term):
                 return (yield from self._give_back(term))
         assert_never(message)
@@ -188,7 +189,7 @@ class Lock:
     # --- the file -------------------------------------------------------------------------------
 
     @property
-    def _claim(self) -> LockState:
+    def _current(self) -> LockState:
         assert self._seen is not None
         return self._seen
 
@@ -197,23 +198,23 @@ class Lock:
         """Whether we had the lock when we last saw it."""
         return self._seen is not None and self._is_ours(self._seen)
 
-    def _is_ours(self, claim: LockState) -> bool:
-        return (claim.holder, claim.term) == (self._me, self._taken)
+    def _is_ours(self, current: LockState) -> bool:
+        return (current.holder, current.term) == (self._me, self._taken)
 
     @property
     def _is_older(self) -> bool:
-        return self._claim.number < self._newest.number
+        return self._current.number < self._newest.number
 
     @property
     def _lease_ms(self) -> Millis:
         """For how long a holder may go on after a change of the name."""
-        return max(self._claim.lease_ms, self._newest.lease_ms)
+        return max(self._current.lease_ms, self._newest.lease_ms)
 
     def _ask(self, request: Request) -> Generator[Request, Answered, Any]:
         answer, self._now = yield request
         return answer
 
-    def _look(self) -> Generator[Request, Answered, None]:
+    def _read_name(self) -> Generator[Request, Answered, None]:
         self._see((yield from self._ask(FindClaim())))
 
     def _see(self, found: LockState) -> None:
@@ -231,45 +232,45 @@ class Lock:
         """Give the lock this name, with a new number. Returns whether it has it."""
         last = max(self._used, self._newest.number)
         self._writes_until = Millis(0)  # It may fail.
-        self._used = (last // MARKS + 1) * MARKS + self._mark
+        self._used = (last // MARKS + 1) * MARKS + self._suffix
         new = replace(wanted, number=self._used)
-        if (yield from self._ask(Rename(self._claim, new))):
+        if (yield from self._ask(Rename(self._current, new))):
             self._see(new)
             return True
         yield from self._ask(Touch())
-        yield from self._look()  # If only the answer was lost, the new name is there.
-        return self._claim == new
+        yield from self._read_name()  # If only the answer was lost, the new name is there.
+        return self._current == new
 
     # --- the voter ------------------------------------------------------------------------------
 
     def _denial(self, proof: DeathProof | None) -> VoteDenial | None:
         """Why this member may not take the lock; None = it may."""
-        claim = self._claim
+        current = self._current
         if self._now >= self._seen_at + promise_length(self._lease_ms):
             return None
         if self._is_older:
             return VoteDenial.LEADER_ALIVE
         # A member asks for votes only when its own process tree is dead.
-        is_over = proof is not None and (proof.leader, proof.term) == (claim.holder, claim.term)
-        return None if claim.holder is None or self._holds or is_over else VoteDenial.LEADER_ALIVE
+        is_over = proof is not None and (proof.leader, proof.term) == (current.holder, current.term)
+        return None if current.holder is None or self._holds or is_over else VoteDenial.LEADER_ALIVE
 
     def _vote(self, asked: VoteRequest) -> Answers:
         denial: VoteDenial | None = VoteDenial.PROMISED
         for _ in range(TRIES):
-            denial, claim = self._denial(asked.proof), self._claim
-            again = asked.term == claim.term == self._taken
-            if denial is None and asked.term <= claim.term and not again:
+            denial, current = self._denial(asked.proof), self._current
+            again = asked.term == current.term == self._taken
+            if denial is None and asked.term <= current.term and not again:
                 denial = VoteDenial.OLD_TERM
-            if denial is None and asked.config < claim.config:
+            if denial is None and asked.config < current.config:
                 denial = VoteDenial.OLD_CONFIG
             if denial is not None:
                 break
-            if (yield from self._hold(asked.term, asked.lease_ms, asked.sent_at)):
-                return (Vote(asked.term, asked.sent_at, mark=self._claim.last_start),)
+            if (yield from self._take(asked.term, asked.lease_ms, asked.sent_at)):
+                return (Vote(asked.term, asked.sent_at, mark=self._current.last_start),)
         refusal = Refused(asked.term, denial or VoteDenial.PROMISED, self._state())
-        return (refusal, *(yield from self._news(asked.config)))
+        return (refusal, *(yield from self._newer_config(asked.config)))
 
-    def _hold(
+    def _take(
         self, term: Term, lease_ms: Millis, sent_at: Millis, own: StateMark | None = None
     ) -> Generator[Request, Answered, bool]:
         """Take the lock, or renew it. A shorter lease stands in the name once the authority that a
@@ -277,27 +278,27 @@ class Lock:
         """
         until = max(Millis(sent_at + lease_ms), self._owed_until)
         lease_ms = Millis(until - sent_at)
-        claim = replace(self._claim, holder=self._me, term=term, lease_ms=lease_ms)
+        current = replace(self._current, holder=self._me, term=term, lease_ms=lease_ms)
         if self._replicates:
-            mark = max(self._claim.last_start, own or NO_MARK, key=lambda one: one.place)
-            claim = replace(claim, mark=mark, marked_by=term)
-        if not (yield from self._rename(claim)):
+            mark = max(self._current.last_start, own or NO_MARK, key=lambda one: one.place)
+            current = replace(current, mark=mark, marked_by=term)
+        if not (yield from self._rename(current)):
             return False
         self._taken, self._owed_until = term, until
         return True
 
     def _renew(self, alive: Alive) -> Answers:
         """Who leads without votes, because it holds the pool, takes the lock so."""
-        if not self._holds and (news := (yield from self._news(alive.peer_state.config))):
+        if not self._holds and (news := (yield from self._newer_config(alive.peer_state.config))):
             return news  # Its hold may have ended.
         lease_ms = Millis(0)
         for _ in range(TRIES):
             is_ours = self._is_ours(self._newest) and self._now < self._owed_until
-            if alive.term < self._claim.term or (self._denial(None) and not is_ours):
+            if alive.term < self._current.term or (self._denial(None) and not is_ours):
                 yield from self._ask(Touch())  # Only a request tells the time, or finds a fault.
                 break
             if (
-                yield from self._hold(
+                yield from self._take(
                     alive.term, alive.lease_ms, alive.sent_at, alive.peer_state.mark
                 )
             ):
@@ -306,50 +307,52 @@ class Lock:
         return (AliveAck(alive.term, alive.sent_at, lease_ms, self._state()),)
 
     def _give_back(self, term: Term) -> Answers:
-        claim = self._claim
-        if (claim.holder, claim.term) == (self._me, term):
+        current = self._current
+        if (current.holder, current.term) == (self._me, term):
             self._owed_until = Millis(0)  # Our process tree is dead.
-            yield from self._rename(replace(claim, holder=None))
+            yield from self._rename(replace(current, holder=None))
         return ()
 
     # --- the agreed configuration ---------------------------------------------------------------
 
-    def _news(self, known: ConfigId) -> Answers:
+    def _newer_config(self, known: ConfigId) -> Answers:
         """For a member that has not heard of the newest one."""
-        if known >= self._claim.config:
+        if known >= self._current.config:
             return ()
-        return (OffersConfig((yield from self._ask(Read(self._claim.config)))),)
+        return (OffersConfig((yield from self._ask(Read(self._current.config)))),)
 
-    def _keep(self, config: PoolConfig) -> Answers:
+    def _store_config(self, config: PoolConfig) -> Answers:
         """Write a newer one; the next name of the lock shows it to all others at once."""
-        claim, holder = self._claim, self._me if self._holds else None
+        current, holder = self._current, self._me if self._holds else None
         may_write = self._holds or (config.now.hold and self._denial(None) is None)
-        if may_write and config.id > claim.config:
+        if may_write and config.id > current.config:
             yield from self._ask(Write(config))
-            yield from self._rename(replace(claim, holder=holder, config=config.id))
-        return (HoldsConfig(config.id),) if self._holds and self._claim.config == config.id else ()
+            yield from self._rename(replace(current, holder=holder, config=config.id))
+        return (
+            (HoldsConfig(config.id),) if self._holds and self._current.config == config.id else ()
+        )
 
     def _state(self) -> PeerState:
-        claim = self._claim
+        current = self._current
         is_fresh = self._now < self._seen_at + promise_length(self._lease_ms)
-        is_held = is_fresh and (claim.holder is not None or self._is_older)
+        is_held = is_fresh and (current.holder is not None or self._is_older)
         return PeerState(
             role=Role.PASSIVE,
-            term=claim.term,
-            leader=claim.holder if is_held and not self._is_older else None,
+            term=current.term,
+            leader=current.holder if is_held and not self._is_older else None,
             leader_heard_ms=Millis(self._now - self._seen_at if is_held else 0),
-            known_term=claim.term,
-            never_saw_leader=claim.term == NO_TERM,
+            known_term=current.term,
+            never_saw_leader=current.term == NO_TERM,
             vote_embargoed=False,
             fit=False,
             unfit_because="a lock never leads",
             drained=False,
             hears=(),
-            led=claim.term,
+            led=current.term,
             longest_lease_ms=self._lease_ms,
-            config=claim.config,
-            lock=claim.lock,
-            mark=claim.last_start,
+            config=current.config,
+            lock=current.lock,
+            mark=current.last_start,
             mark_is_stored=True,
         )
 

@@ -75,7 +75,7 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
         leaving = ResignState(start_gate.successor(rules, state), cause, event.because)
     state.leaving = replace(leaving, secret=event.secret, ended_at=state.now)
-    actions.undo(rules, state, leaving.cause, leaving.successor)
+    actions.run_post_stop(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)
 
 
@@ -87,7 +87,9 @@ def continue_resign(rules: Rules, state: Draft) -> None:
     if actions.is_pending(state, ActionKind.POST_STOP) or state.gate.run is not None:
         return
     owes_flush = start_gate.owes_flush(state, leading)
-    if takes_place_back(rules, state, leaving) and not (owes_flush and takes_copies(rules, state)):
+    if takes_place_back(rules, state, leaving) and not (
+        owes_flush and can_any_take_copy(rules, state)
+    ):
         stand_again(rules, state, leaving)
     elif owes_flush:
         start_gate.flush(rules, state, leaving)
@@ -123,7 +125,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
-    refusal = declined(rules, state, sender) or move_refusal(rules, state, sender)
+    refusal = why_declined(rules, state, sender) or move_refusal(rules, state, sender)
     if state.now >= state.primary.waits_until and not refusal:
         cooldown.on_primary_served(state)
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
@@ -152,12 +154,12 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Stop waiting for a successor that declines; this is called after every event."""
     if leaving.successor is None or leaving.insists:
         return
-    because = declined(rules, state, leaving.successor)
+    because = why_declined(rules, state, leaving.successor)
     if not because:
         return
     other, stays = start_gate.successor(rules, state), may_stay(rules, state, leaving)
     is_harmful = stays and (leaving.cause is Cause.PRIMARY or move_refusal(rules, state, other))
-    if other is not None and not is_harmful and not declined(rules, state, other):
+    if other is not None and not is_harmful and not why_declined(rules, state, other):
         state.leaving = replace(leaving, successor=other)
     elif stays:
         if leaving.cause is Cause.PRIMARY:
@@ -174,7 +176,7 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     continue_resign(rules, state)
 
 
-def declined(rules: Rules, state: State, name: Name) -> str:
+def why_declined(rules: Rules, state: State, name: Name) -> str:
     """Return the reason if that member reports that it cannot take over, or ""."""
     view = state.peer(name)
     says = view.peer_state
@@ -200,7 +202,7 @@ def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
     return bool(leaving.called_off) and may_stay(rules, state, leaving)
 
 
-def takes_copies(rules: Rules, state: State) -> bool:
+def can_any_take_copy(rules: Rules, state: State) -> bool:
     """Return whether some member could take the last copy now."""
     reports = [peer.peer_state for peer in state.peers if reaches(rules, peer, state.now)]
     copies = [says.replica for says in reports if says and says.replica]
@@ -260,13 +262,13 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
     if state.leaving and not (asked.force and stuck):
         return f"it is leaving already: {state.leaving.because}"
     if asked.to and not is_candidate_peer(rules, state.peer(asked.to), state.now):
-        return unfit_peer(rules, state, asked.to)
+        return why_cannot_lead(rules, state, asked.to)
     if not asked.to and not asked.force and best_successor(rules, state, state.now) is None:
         return f"no other member is reachable, fit and not drained; `{HADELECT} status` says why"
-    return harm_of(rules, state, asked)
+    return handover_harm(rules, state, asked)
 
 
-def harm_of(rules: Rules, state: State, asked: Handover) -> str:
+def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
     """Return the harm that this handover would do and that its options do not accept, or ""."""
     to = asked.to or start_gate.successor(rules, state)
     if asked.even_if_not_ready:
@@ -311,7 +313,7 @@ def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
     return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
 
 
-def unfit_peer(rules: Rules, state: State, name: Name) -> str:
+def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
     view = state.peer(name)
     if view.peer_state is None or state.now - view.heard_at >= rules.lease_ms:
         return f"{name} is not reachable"

@@ -84,7 +84,7 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
             return
         to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.GIVES_WAY, candidate=sender))
     note_candidate(state, sender, asked.proof)
-    if refusal := grant_refusal(rules, state, sender, asked.proof) or outdated(
+    if refusal := grant_refusal(rules, state, sender, asked.proof) or outdated_refusal(
         state, sender, asked
     ):
         refuse(rules, state, sender, asked, refusal)
@@ -105,7 +105,7 @@ def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None
         release(state, proof)
 
 
-def outdated(state: State, sender: Name, asked: VoteRequest) -> VoteDenial | None:
+def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDenial | None:
     """Whether the candidate's term or its agreed configuration is too old."""
     again = (asked.term, sender) == (state.record.term, state.record.vote)
     newest = max(state.record.term, state.record.led, state.term)
@@ -230,7 +230,7 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
         return
     heard_at = Millis(state.now - peer_state.leader_heard_ms)
     patience = Millis(heard_at + max(rules.lease_ms, state.lease_ms))
-    if patience <= state.now or not is_news(rules, state, rumour, patience):
+    if patience <= state.now or not is_useful_report(rules, state, rumour, patience):
         return
     if state.leader != leader:
         state.heard_at = LONG_AGO
@@ -239,7 +239,7 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
     wait_again(state, patience)
 
 
-def is_news(rules: Rules, state: State, rumour: Leadership, patience: Millis) -> bool:
+def is_useful_report(rules: Rules, state: State, rumour: Leadership, patience: Millis) -> bool:
     """Mode none: a senior leader counts although we hear a junior one, which learns of it so."""
     if rules.counts_votes and rumour.term < state.term:
         return False

@@ -85,7 +85,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
 
 def ask_others(rules: Rules, state: Draft, asked: Drain) -> None:
     """From here on this member reports that it is drained, and does not stand."""
-    heads = tuple([peer.name for peer in heads_in_reach(rules, state)])
+    heads = tuple([peer.name for peer in head_nodes_in_reach(rules, state)])
     state.draining = PendingDrain(asked, state.now, heads)
     end_candidacy(rules, state)
     state.send(heads, AskState(state.now, peer_state_of(rules, state, state.now)))
@@ -125,7 +125,7 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     is_led_afar = state.leader not in reached(rules, state, state.now)
     if is_led_afar and leader_lives(state, state.now):
         return ""
-    heads = heads_in_reach(rules, state)
+    heads = head_nodes_in_reach(rules, state)
     leaving = [peer for peer in heads if is_leaving(peer)]
     if not leaving or any(could_lead(rules, state, peer) for peer in heads if peer not in leaving):
         return ""
@@ -136,7 +136,7 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
     )
 
 
-def heads_in_reach(rules: Rules, state: State) -> list[PeerView]:
+def head_nodes_in_reach(rules: Rules, state: State) -> list[PeerView]:
     members = rules.identity.members
     return [p for p in state.peers if p.name in members and reaches(rules, p, state.now)]
 

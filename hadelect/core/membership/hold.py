@@ -25,7 +25,7 @@ from hadelect.core.membership.pool_config import (
     id_of,
     impose,
     too_few_confirm,
-    upgrades_first,
+    upgrade_refusal,
     with_config,
 )
 from hadelect.core.messages import HoldsConfig, PeerState
@@ -83,7 +83,7 @@ def with_hold(state: State, config: PoolConfig, hold: Hold | None) -> PoolSettin
     return replace(config.now, hold=hold and replace(hold, asked_at=state.now))
 
 
-def free(settings: PoolSettings) -> PoolSettings:
+def without_hold(settings: PoolSettings) -> PoolSettings:
     return replace(settings, hold=None)
 
 
@@ -97,10 +97,10 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
         return refusal_for_the_lost(rules, state, asked)
     if state.leading is not None:
         own = refusal_to_begin(rules, state, hold, asked) if hold else refusal_to_end(rules, state)
-        return refusal_of_leader(rules, state) or own or upgrades_first(state.peers)
+        return refusal_of_leader(rules, state) or own or upgrade_refusal(state.peers)
     if hold and not hold.is_pause and rules.counts_votes and not leader:
         own = refusal_without_leader(rules, state, hold, asked.absent)
-        return own or upgrades_first(state.peers)
+        return own or upgrade_refusal(state.peers)
     return f"{rules.me} does not lead; ask {leader or 'the leader, once there is one'}"
 
 
@@ -122,7 +122,7 @@ def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) ->
     if theirs := hold.holder != rules.me and state.peer(hold.holder).peer_state:
         there = [name for name in there if name == hold.holder or name in theirs.hears]
     silent = [name for name in rules.electors if name not in there + list(asked.absent)]
-    return must_know(rules, silent)
+    return refusal_for_silent(rules, silent)
 
 
 def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name]) -> str:
@@ -144,7 +144,7 @@ def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name])
     return ""
 
 
-def must_know(rules: Rules, silent: list[Name]) -> str:
+def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
     if not silent:
         return ""
     remedy = f"start it, or `{HADELECT} member remove` it"
@@ -192,7 +192,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         return "without the lock, --lost is not possible: a lost member could take it unseen"
     there = [rules.me, *reached(rules, state, state.now)]
     silent = [name for name in rules.voters if name not in there + list(absent)]
-    if refusal := refusal_of_absent(rules, absent, there) or must_know(rules, silent):
+    if refusal := refusal_of_absent(rules, absent, there) or refusal_for_silent(rules, silent):
         return refusal
     usual = with_config(rules, config)
     if usual.has_majority(there):
@@ -202,7 +202,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         return f"without a leader, only the half with {first} may do this: {force_without(absent)}"
     if left := absent and may_still_run_ms(state, absent):
         return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
-    for name in needed(rules, absent):
+    for name in required_voters(rules, absent):
         peer_state = state.peer(name).peer_state
         if not is_at_rest(peer_state, absent) or (peer_state and peer_state.config > config.id):
             return f"{name} may still follow a leader: ask again in some seconds"
@@ -217,7 +217,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
 # disk, and run nothing: from then on none of them stands.
 
 
-def needed(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
+def required_voters(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
@@ -258,7 +258,11 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
     """Write the second step when all have the first one, or take that back."""
     first = begun.config
     assert first.before is not None
-    missing = [name for name in needed(rules, begun.absent) if not has_it(state, begun, name)]
+    missing = [
+        name
+        for name in required_voters(rules, begun.absent)
+        if not has_first_step(state, begun, name)
+    ]
     done = replace(first, number=first.number + 1, before=None)
     if state.leading is not None or id_of(state.record.config) != first.id:
         state.answer_unknown(begun.command, "a leader was elected meanwhile")
@@ -274,7 +278,7 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
     state.leaderless = None
 
 
-def has_it(state: State, begun: LeaderlessHold, name: Name) -> bool:
+def has_first_step(state: State, begun: LeaderlessHold, name: Name) -> bool:
     peer_state = state.peer(name).peer_state
     knows = peer_state is not None and peer_state.config == begun.config.id
     return name in begun.holders and knows and is_at_rest(peer_state, begun.absent)
@@ -297,14 +301,14 @@ def end_expired(state: Draft) -> None:
     leading, config = state.leading, state.record.config
     if leading is None or leading.change or config is None or config.now.hold is None:
         return
-    change = ConfigChange(free(config.now), "the time of the pause is over")
+    change = ConfigChange(without_hold(config.now), "the time of the pause is over")
     state.leading = replace(leading, change=change)
 
 
 def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
     """The holder cannot end it any more. If it lives after all, two run: the operator vouches."""
     term = next_own_term(rules, state, state.now)
-    before = free(config.before) if config.before else None
-    impose(rules, state, PoolConfig(term, config.number + 1, free(config.now), before))
+    before = without_hold(config.before) if config.before else None
+    impose(rules, state, PoolConfig(term, config.number + 1, without_hold(config.now), before))
     state.warn(Kind.HOLD_GIVEN_UP, keeper=str(asked.lost), because=asked.because)
     state.answer(asked.id, f"{asked.lost} is gone, others may lead again", ok=True)

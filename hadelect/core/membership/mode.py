@@ -32,7 +32,7 @@ def go_on(rules: Rules, state: Draft) -> None:
         write(state, NO_MODE)
 
 
-def on_misfit(rules: Rules, state: Draft, hello: Hello) -> None:
+def on_incompatible_peer(rules: Rules, state: Draft, hello: Hello) -> None:
     """A member with an empty disk learns the mode of its pool from the leader."""
     theirs = hello.identity
     is_ours = theirs.pool == rules.identity.pool and hello.role is Role.LEADER

@@ -157,7 +157,7 @@ def settings_with(
     term_offsets = tuple([taken[name] for name in members + witnesses])
     hold = config.now.hold
     hold = hold if hold and hold.holder in members else None
-    machines = twins.kept(config.now.machines, members + witnesses)
+    machines = twins.still_needed(config.now.machines, members + witnesses)
     return PoolSettings(members, witnesses, term_offsets, lease_ms, hold, machines)
 
 
@@ -388,7 +388,7 @@ def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
         state.lease_proposal = LeaseProposal(new.lease_ms, config.now.lease_ms)
 
 
-def press_for_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
+def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
     """Tell the leader, until the pool has this lease or another new one."""
     config, leading = state.record.config, state.leading
     word = ProposesLease(
@@ -412,7 +412,7 @@ def press_for_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 def may_begin_change(rules: Rules, state: State) -> bool:
     hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
-    return not (hindrance or upgrades_first(state.peers))
+    return not (hindrance or upgrade_refusal(state.peers))
 
 
 def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:
@@ -470,7 +470,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     if len({*wanted, *config.now.voters}) > TERM_STRIDE:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
-    old = upgrades_first([p for p in state.peers if p.name in there or p.name in wanted])
+    old = upgrade_refusal([p for p in state.peers if p.name in there or p.name in wanted])
     return old or too_few_answer(rules, there, wanted) or may_be_outdated(rules, state, wanted)
 
 
@@ -516,7 +516,7 @@ def change_under_way(rules: Rules, state: State) -> str:
     return f"a change is under way; it waits for {missing or 'a disk'}"
 
 
-def upgrades_first(peers: Iterable[PeerView]) -> str:
+def upgrade_refusal(peers: Iterable[PeerView]) -> str:
     """Which of them are of the first release: it knows no change; empty = none."""
     old = [f"{peer.name} runs hadelect {peer.version}" for peer in peers if not peer.agrees]
     return f"{', '.join(old)}: upgrade it first" if old else ""
@@ -601,10 +601,10 @@ def go_on(own: Rules, state: Draft) -> None:
     """The next step of a change; called after every event."""
     update_peers(own, state)
     if state.lease_proposal is not None:
-        press_for_lease(own, state, state.lease_proposal)
+        propose_lease(own, state, state.lease_proposal)
     if state.leading is None or state.leaving is not None:
         return
-    if twins.has_news(state) and may_begin_change(rules := rules_in_force(own, state), state):
+    if twins.is_any_known(state) and may_begin_change(rules := rules_in_force(own, state), state):
         assert state.record.config is not None
         twins.choose(rules, state, state.record.config)
     leading = state.leading
@@ -626,7 +626,7 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
         return PoolConfig(state.term, 1, settings_of(own))
     if state.durable < state.config_serial:
         return None
-    if config.before is None and change is None and not is_doubted(state, config):
+    if config.before is None and change is None and not peer_has_abandoned_offer(state, config):
         return None
     staying = change.settings if change else config.now
     if may_be_outdated(rules_in_force(own, state), state, staying.voters):
@@ -643,7 +643,7 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
     return PoolConfig(mine, config.number + 1, change.settings, before=config.now)
 
 
-def is_doubted(state: State, config: PoolConfig) -> bool:
+def peer_has_abandoned_offer(state: State, config: PoolConfig) -> bool:
     """Whether somebody has a newer value, which an earlier leader offered."""
     configs = [peer.peer_state.config for peer in state.peers if peer.peer_state]
     return any(config.id < theirs and theirs[0] < state.term for theirs in configs)
@@ -660,7 +660,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     leading = state.leading
     assert leading is not None
     new = with_config(own, offer.config)
-    if leading.change and not leading.change.force and awaited(own, leading, offer):
+    if leading.change and not leading.change.force and still_required(own, leading, offer):
         return False
     if not new.counts_votes:
         there = reached(rules_in_force(own, state), state, state.now)
@@ -674,7 +674,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
-def awaited(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
+def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
     """The members that lack this offer, and must have it whatever the majority says: those that it
     adds, and all voters that are not lost if a hold begins.
     """
@@ -690,7 +690,7 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     """Enough others have it: this leader takes it, too."""
     leading, old, config = state.leading, state.record.config, offer.config
     assert leading is not None
-    change, is_everywhere = leading.change, not awaited(own, leading, offer)
+    change, is_everywhere = leading.change, not still_required(own, leading, offer)
     is_done = old is not None and config.number > old.number and config.before is None
     # Else it has yet to begin: an earlier change has ended first.
     over = change if is_done and change and change.settings == config.now else None
@@ -725,7 +725,7 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
 
 def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
     """A new member that has just started may not vote yet: then nobody may count on it."""
-    embargo = 0 if awaited(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
+    embargo = 0 if still_required(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + embargo)
 
 
@@ -738,7 +738,7 @@ def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     assert leading is not None
     assert leading.change is not None
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
-    if awaited(own, leading, offer):
+    if still_required(own, leading, offer):
         why += f"; has `{HADELECT} had` been started there?"
     state.warn(Kind.CHANGE_FAILED, failure=why)
     back = replace(leading.change, settings=config.now, failure=why)

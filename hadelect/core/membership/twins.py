@@ -40,7 +40,7 @@ def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
     return tuple([(name, machine) for name, machine in counted.items() if name != holder])
 
 
-def kept(machines: Machines, voters: tuple[Name, ...]) -> Machines:
+def still_needed(machines: Machines, voters: tuple[Name, ...]) -> Machines:
     """Return the entries that a pool with these voters still needs."""
     if len(voters) < FEWEST_VOTERS:
         return ()
@@ -80,7 +80,7 @@ def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
 # --- The leader chooses ---
 
 
-def has_news(state: State) -> bool:
+def is_any_known(state: State) -> bool:
     """Return whether any member knows of a twin. This is asked after every event."""
     return any(peer.twin or (peer.peer_state and peer.peer_state.twins) for peer in state.peers)
 
@@ -93,7 +93,7 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
         return
     machines = dict(config.now.machines)
     for name in voters:
-        machine = wanted(rules, state, name, machines.get(name))
+        machine = machine_to_count(rules, state, name, machines.get(name))
         if machine and machine != machines.get(name):
             chosen = tuple({**machines, name: machine}.items())
             change = ConfigChange(replace(config.now, machines=chosen), f"{name} has a twin")
@@ -102,7 +102,7 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
             return
 
 
-def wanted(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
+def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
     """Return the machine that should count under this name, or None if nothing should change."""
     reports = [p.peer_state for p in state.peers if p.peer_state and reaches(rules, p, state.now)]
     if counted is None and any(peer.version and not peer.machine for peer in state.peers):

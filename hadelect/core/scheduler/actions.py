@@ -136,10 +136,10 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
         run = Run(state.next_run_id(), ActionKind.COMPARE_STATE, state.term, leaving.cause)
         enqueue(state, run)
     else:
-        stop_compared(rules, state, leaving, runs=runs)
+        stop_after_comparison(rules, state, leaving, runs=runs)
 
 
-def stop_compared(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
+def stop_after_comparison(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
     if runs and ActionKind.PRE_STOP in rules.actions:
         ask(rules, state, ActionKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:
@@ -152,7 +152,7 @@ def mark_stopping(state: Draft) -> None:
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
 
 
-def undo(
+def run_post_stop(
     rules: Rules, state: Draft, cause: Cause, new: Name | None = None, of: Term = NO_TERM
 ) -> None:
     """The process tree is dead: run HAD_POST_STOP if it is still due.
@@ -182,7 +182,7 @@ def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
 # --- HAD_ON_LEADER_CHANGE ---
 
 
-def tell_leader(rules: Rules, state: Draft) -> None:
+def notify_of_leader(rules: Rules, state: Draft) -> None:
     """Tell the hook of a new leader; if several changes wait, only of the last.
 
     A new leader reports its own victory after the start: HAD_POST_START does not wait for that.
@@ -268,18 +268,18 @@ def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
         if check.because:
             state.log(Kind.PROBE_PASSED, scheduler=name)
     elif ran.outcome is Outcome.UNKNOWN:
-        not_well(state, logged(Kind.PROBE_UNKNOWN, scheduler=name, because=ran.because))
+        log_probe_trouble(state, logged(Kind.PROBE_UNKNOWN, scheduler=name, because=ran.because))
     elif check.passed or state.now >= check.grace_until:
         failures = check.failures + 1
         state.check = replace(check, failures=failures)
-        not_well(state, logged(Kind.PROBE_FAILED, scheduler=name, because=ran.because))
+        log_probe_trouble(state, logged(Kind.PROBE_FAILED, scheduler=name, because=ran.because))
         if failures >= rules.check_failures and not state.leaving:
             end_hung(
                 state, logged(Kind.HANGS, scheduler=name, failures=failures, because=ran.because)
             )
 
 
-def not_well(state: Draft, event: LogEvent) -> None:
+def log_probe_trouble(state: Draft, event: LogEvent) -> None:
     """Log the result if it changed."""
     if str(event) != state.check.because:
         state.check = replace(state.check, because=str(event))

@@ -167,7 +167,7 @@ def waits_to_start(state: State) -> bool:
 def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     match event.state:
         case ControlleeState.RUNNING:
-            runs(rules, state, event)
+            on_running(rules, state, event)
         case ControlleeState.STOPPED if event.asked:
             verified_dead(rules, state, event)
         case ControlleeState.STOPPED:
@@ -191,7 +191,7 @@ def is_ours(rules: Rules, state: State, term: Term) -> bool:
     return term == state.term or same_secret
 
 
-def runs(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     leading, name = state.leading, rules.identity.controllee
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
         return
@@ -222,7 +222,7 @@ def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     else:
         broadcast_death_proof(rules, state, event)
         new = state.leader if state.leader != rules.me else None
-        actions.undo(rules, state, Cause.LOST_AUTHORITY, new, event.term)
+        actions.run_post_stop(rules, state, Cause.LOST_AUTHORITY, new, event.term)
     if probe:  # Cancelled last, so that the Resign leaves first.
         state.do(Cancel(probe))
 
@@ -254,7 +254,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
         resign_unfit(rules, state, because)
         return
     state.leading = leading = replace(leading, has_run=True)
-    actions.undo(rules, state, Cause.RESTART)
+    actions.run_post_stop(rules, state, Cause.RESTART)
     mark_stopped(rules, state)
     if leading.stays_stopped:
         state.leading = replace(leading, restarting=False)
@@ -282,7 +282,7 @@ def start_again(rules: Rules, state: Draft, because: str) -> None:
         resign_unfit(rules, state, f"{name} ended {times} within HAD_RESTART_WINDOW: {because}")
         return
     state.controllee = replace(state.controllee, restarts=state.controllee.restarts + 1)
-    actions.start_after(state, pause_before(exits))
+    actions.start_after(state, backoff_ms(exits))
 
 
 def wait_for_resume(rules: Rules, state: Draft) -> None:
@@ -303,24 +303,24 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
     elif is_idle(state):
         restart_after_pause(state)
     elif state.leading.stays_stopped:
-        restart_after_stop(state)
+        allow_restart(state)
     elif state.controllee.state is ControlleeState.RUNNING and state.check.due is None:
         actions.start_probing(rules, state)
 
 
 def restart_after_pause(state: Draft) -> None:
     """An administrator may have worked on the state files meanwhile."""
-    restart_after_stop(state)
+    allow_restart(state)
     state.restart_at = state.now
 
 
-def restart_after_stop(state: Draft) -> None:
+def allow_restart(state: Draft) -> None:
     """Let the scheduler start again, with a new permit, once an operator's stop has ended it."""
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.NONE, stays_stopped=False)
 
 
-def pause_before(restart_number: int) -> int:
+def backoff_ms(restart_number: int) -> int:
     if restart_number == 1:
         return 0
     return min(RESTART_LONGEST_MS, RESTART_SECOND_MS << (restart_number - 2))
@@ -375,7 +375,7 @@ def try_again(rules: Rules, state: Draft) -> None:
     name = rules.identity.controllee
     state.exits = (*[at for at in state.exits if at < state.now], state.now)
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
-    actions.start_after(state, pause_before(max(RESTARTS_ALONE, len(state.exits))))
+    actions.start_after(state, backoff_ms(max(RESTARTS_ALONE, len(state.exits))))
     if len(state.exits) <= rules.restart_limit:
         state.log(Kind.TRIED_AGAIN, scheduler=name)
 
@@ -404,7 +404,7 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
         on_stop(rules, state, asked)
         return
     if state.leading and state.leading.stays_stopped and not is_idle(state) and not state.leaving:
-        restart_after_stop(state)
+        allow_restart(state)
         state.answer(asked.id, f"{rules.me} restarts {rules.identity.controllee}", ok=True)
         return
     if refusal := restart_refusal(rules, state):
@@ -507,7 +507,7 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
         state.leading = replace(leading, change=replace(leading.change, command=0))
 
 
-def store_works(state: Draft, serial: int) -> None:
+def on_write_succeeded(state: Draft, serial: int) -> None:
     state.durable = max(state.durable, serial)
     if state.fitness.store:
         state.fitness = replace(state.fitness, store="")
@@ -554,14 +554,15 @@ FENCE_FIRST_MS = 2_000
 FENCE_LONGEST_MS = 60_000
 
 
-def on_ran(rules: Rules, state: Draft, ran: ActionFinished) -> None:
+def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     asking, gate, hook = state.candidacy, state.gate, state.hooks.running
     if ran.id == state.check.id:
         actions.on_checked(rules, state, ran)
     elif asking and ran.id == asking.fence_id:
         on_fenced(rules, state, asking, ran)
     elif gate.run and gate.retry_at is None and ran.id == gate.run.id:
-        on_answer = flushed if gate.run.action is ActionKind.FLUSH_STATE else prepared
+        is_flush = gate.run.action is ActionKind.FLUSH_STATE
+        on_answer = on_flush_finished if is_flush else on_prepare_finished
         on_answer(rules, state, gate.run, ran)
     elif hook and ran.id == hook.id:
         wanted = not state.hooks.unwanted
@@ -577,18 +578,18 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING
-        actions.stop_compared(rules, state, state.leaving, runs=runs_still)
+        actions.stop_after_comparison(rules, state, state.leaving, runs=runs_still)
         return
     if ran.outcome is not Outcome.DONE:
         state.hooks = replace(state.hooks, failed=(run.action, run.id))
         state.warn(Kind.HOOK_FAILED, hook=run.action.value, because=ran.because)
     if run.action is ActionKind.PRE_START:
-        before_start(rules, state, ran)
+        after_pre_start(rules, state, ran)
     elif run.action is ActionKind.PRE_STOP:
-        before_stop(state)
+        after_pre_stop(state)
 
 
-def before_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
+def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
@@ -596,7 +597,7 @@ def before_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
         start_gate.after_hook(rules, state)
 
 
-def before_stop(state: Draft) -> None:
+def after_pre_stop(state: Draft) -> None:
     """HAD_PRE_STOP is over: end the scheduler, whatever the hook said."""
     runs_still = state.controllee.state is ControlleeState.RUNNING
     if state.leaving:
@@ -643,7 +644,7 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished
 PREPARE_AGAIN_MS = 3_000
 
 
-def prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
+def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     if ran.outcome is not Outcome.DONE:
         not_prepared(rules, state, run, ran)
         return
@@ -665,7 +666,7 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> N
     stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
     if ran.outcome is Outcome.FAILED:
         state.leading = replace(state.leading, permit=Permit.NONE)
-    if not stays and (heir := start_gate.heir(rules, state, state.replica)):
+    if not stays and (heir := start_gate.member_able_to_start(rules, state, state.replica)):
         state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
         resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))
         return
@@ -675,7 +676,7 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> N
     state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
 
 
-def flushed(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
+def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
     state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None
@@ -720,7 +721,7 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
 def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
     """A member that lacked the newest state has it now: it is fit before its cooldown is over."""
     fitness = state.fitness
-    lacks = mine.problem or not mine.ready or start_gate.awaited(rules, state, mine)
+    lacks = mine.problem or not mine.ready or start_gate.missing_version(rules, state, mine)
     if not fitness.state or lacks:
         return
     until = fitness.until if fitness.controllee else None

@@ -44,12 +44,12 @@ def last_start(rules: Rules, state: State) -> StateMark:
     """Return the mark of the last leadership in which a scheduler may have run."""
     mark = newest(state)
     led = state.leading.after if state.leading else last_led(state)
-    if led <= mark.term or voters_keep(rules, state, mark) or is_denied(rules, state, led):
+    if led <= mark.term or voters_store_marks(rules, state, mark) or is_denied(rules, state, led):
         return mark
     return StateMark(led)
 
 
-def voters_keep(rules: Rules, state: State, mark: StateMark) -> bool:
+def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
     """Return whether every start since `mark` had to be stored with a majority first.
 
     An agreed configuration of a later term may have ended a hold, or removed members by force.
@@ -85,7 +85,7 @@ def is_denied(rules: Rules, state: State, term: Term) -> bool:
 
 def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
     """Return whether a majority of the voters tells us now that nobody has started after `mark`."""
-    if not voters_keep(rules, state, mark):
+    if not voters_store_marks(rules, state, mark):
         return False
     if state.leading is not None:
         return True

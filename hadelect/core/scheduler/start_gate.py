@@ -60,7 +60,7 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
         run_hook(rules, state, cause, old)
         return
     state.gate = Gate(since=state.now)
-    if not mine.ready or awaited(rules, state, mine):
+    if not mine.ready or missing_version(rules, state, mine):
         state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
     ask_for_permit(rules, state, cause, old)
 
@@ -185,7 +185,7 @@ def waits_for(rules: Rules, state: State, mine: Replica) -> str:
     """Return why the start has to wait, in words."""
     if state.gate.awaits_mark:
         return "the voters have not stored its start yet: see whether their disks take writes"
-    wanted = awaited(rules, state, mine)
+    wanted = missing_version(rules, state, mine)
     if wanted is None:
         return mine.problem or "its replication daemon checks the state files first"
     version, holder = wanted
@@ -196,7 +196,9 @@ def waits_for(rules: Rules, state: State, mine: Replica) -> str:
 # --- What the peers say about their copies ---
 
 
-def awaited(rules: Rules, state: State, mine: Replica) -> tuple[Version, Name | None] | None:
+def missing_version(
+    rules: Rules, state: State, mine: Replica
+) -> tuple[Version, Name | None] | None:
     """Return the newest version that we lack, and a peer in reach that holds it, if one does."""
     heard = [(peer.name, copy) for peer, copy in replicas(rules, state)]
     best = newest([mine.known, *(one for _, copy in heard for one in (copy.version, copy.known))])
@@ -375,7 +377,7 @@ def successor(rules: Rules, state: State) -> Name | None:
     return first.name if first else best_successor(rules, state, state.now)
 
 
-def heir(rules: Rules, state: State, mine: Replica) -> Name | None:
+def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
     """Return a member that could start when we cannot, or None.
 
     Neither we nor a peer that we reach may have a newer copy than that member.
