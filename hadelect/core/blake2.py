@@ -1,8 +1,9 @@
-"""BLAKE2b with a digest of 8 bytes, the same on every build of Python.
+"""This module computes BLAKE2b with a digest of 8 bytes, the same on every build of Python.
 
 The flight record stores these digests, so their values must never change. In FIPS mode, RHEL's
-hashlib has only the BLAKE2b of 64 bytes, and a shorter digest is not a part of that one. There we
-compute the digest here, by RFC 7693. It only tells two decisions apart, and protects nothing.
+hashlib has only the BLAKE2b of 64 bytes, and a shorter digest is not a part of the longer one. On
+such a system we compute the digest ourselves, by RFC 7693. The digest only tells two decisions
+apart, and protects nothing.
 """
 
 import hashlib
@@ -12,9 +13,10 @@ from math import isqrt
 _DIGEST_BYTES = 8
 _BLOCK_BYTES = 128
 _WORD = (1 << 64) - 1
-# The first 64 bits after the point of the square roots of the first eight primes (section 2.6).
+# These are the first 64 bits after the point of the square roots of the first eight primes (section
+# 2.6).
 _IV = tuple(isqrt(prime << 128) & _WORD for prime in (2, 3, 5, 7, 11, 13, 17, 19))
-# The order in which each round takes the 16 words of a block, one hex digit each (section 2.7).
+# Each round takes the 16 words of a block in this order, one hex digit each (section 2.7).
 _SIGMA = (
     "0123456789abcdef",
     "ea489fd61c02b753",
@@ -30,7 +32,7 @@ _SIGMA = (
 # Each round mixes the four columns and then the four diagonals of a square of 16 words.
 _COLUMNS = ((0, 4, 8, 12), (1, 5, 9, 13), (2, 6, 10, 14), (3, 7, 11, 15))
 _DIAGONALS = ((0, 5, 10, 15), (1, 6, 11, 12), (2, 7, 8, 13), (3, 4, 9, 14))
-# For each mixing of the 12 rounds: four words of the square, and two words of the block.
+# Each mixing of the 12 rounds uses four words of the square, and two words of the block.
 _MIXINGS = tuple(
     (*line, int(order[2 * at], 16), int(order[2 * at + 1], 16))
     for order in (*_SIGMA, *_SIGMA[:2])
@@ -39,15 +41,19 @@ _MIXINGS = tuple(
 
 
 def short_digest(message: bytes) -> str:
-    """Return the digest as 16 hex digits."""
+    """Return the 8-byte BLAKE2b digest of `message` as 16 hex digits."""
     try:
         return hashlib.blake2b(message, digest_size=_DIGEST_BYTES).hexdigest()
-    except (AttributeError, TypeError, ValueError):  # It is missing, OpenSSL's, or forbidden.
+    except (AttributeError, TypeError, ValueError):
+        # hashlib's BLAKE2b is missing, or is OpenSSL's with a fixed size, or is forbidden.
         return without_hashlib(message)
 
 
 def without_hashlib(message: bytes) -> str:
-    """Return what `short_digest` returns. This way is some hundred times slower."""
+    """Compute the 8-byte BLAKE2b digest of `message` in pure Python, as 16 hex digits.
+
+    This is some hundred times slower than hashlib.
+    """
     state = [_IV[0] ^ 0x01010000 ^ _DIGEST_BYTES, *_IV[1:]]
     for begin in range(0, len(message) or 1, _BLOCK_BYTES):
         end = min(begin + _BLOCK_BYTES, len(message))
@@ -57,7 +63,11 @@ def without_hashlib(message: bytes) -> str:
 
 
 def _compress(state: list[int], block: bytes, bytes_so_far: int, *, is_last: bool) -> list[int]:
-    """This is the function F of section 3.2, with the mixing function G written into its loop."""
+    """Mix one block of the message into the hash state, and return the new hash state.
+
+    This is the function F of RFC 7693, section 3.2, with the mixing function G written into its
+    loop.
+    """
     words = struct.unpack("<16Q", block)
     square = [*state, *_IV]
     square[12] ^= bytes_so_far

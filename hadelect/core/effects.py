@@ -1,4 +1,7 @@
-"""Everything that a member can ask for. An effect that takes time answers with an event."""
+"""This module defines the effects: everything that the core can ask the runtime to do.
+
+If an effect takes time, the runtime reports its end with an event.
+"""
 
 from collections.abc import Iterable
 from typing import Protocol, assert_never
@@ -20,7 +23,7 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class Send:
-    """Send on the stream to a peer; the message is lost if there is no stream."""
+    """A Send sends a message on the stream to a peer. The message is lost if there is no stream."""
 
     to: Name
     message: Message
@@ -28,7 +31,10 @@ class Send:
 
 @frozen_struct
 class SendDatagram:
-    """Send by UDP. A Probe also makes the runtime open a new connection to the peer."""
+    """A SendDatagram sends a message to a peer by UDP.
+
+    If the message is a Probe, the runtime also opens a new connection to that peer.
+    """
 
     to: Name
     message: Probe | ProbeReply
@@ -36,37 +42,63 @@ class SendDatagram:
 
 @frozen_struct
 class Record:
-    """The data that a member must remember over a restart. The list of voters is stored with it.
+    """A Record is what a member stores on disk, because it must remember it after a restart.
 
-    The holder of the promise (`promised_*`) is on disk before the first vote or ack for it leaves.
-    So a record found after a crash names the only leader that may still count on a promise. Only a
-    record written at a clean stop says until when.
+    A vote or an acknowledged heartbeat is a promise to support no other leader for a lease. The
+    leader that gets the promise (`promised_to`) is on disk before the first vote or ack for that
+    leader is sent. So a record that is found after a crash names the only leader that may still
+    rely on a promise. Only a record of a clean stop also says when the promise ends.
     """
 
-    serial: int = 0  # Counts the writes of this run; named by Persisted.
-    term: Term = Term(0)  # The highest term voted for.
+    # `serial` numbers the writes since this daemon started. The event Persisted repeats it.
+    serial: int = 0
+    # `term` is the highest term in which this member has voted, and `vote` names the candidate. The
+    # member votes for no other candidate in this term or a lower one.
+    term: Term = Term(0)
     vote: Name | None = None
-    led: Term = Term(0)  # The highest term known to have been led by anybody.
+    # `led` is the highest term that any member has led, as far as this member knows.
+    led: Term = Term(0)
     drained: bool = False
+    # `promised_term` and `promised_to` name the leadership that got the last promise. A candidate
+    # names itself here.
     promised_term: Term = Term(0)
     promised_to: Name | None = None
-    promised_life: str = ""  # The `life` in that leader's Hello.
-    promised_hash: str = ""  # SHA-256 of the secret that voids the promise.
-    longest_lease_ms: Millis = Millis(0)  # The longest lease ever promised.
-    started_without_record: bool = False  # And it has promised nothing since.
-    clean: bool = False  # Written at a clean stop: only then the two below are valid.
-    promised_until: Millis = Millis(0)  # On CLOCK_BOOTTIME of this boot.
+    # `promised_life` is the id of that leader's process (`Hello.life`), or "" if it is unknown.
+    promised_life: str = ""
+    # `promised_hash` is the SHA-256 of the secret that ends the promise early.
+    promised_hash: str = ""
+    # `longest_lease_ms` is at least as long as every lease that is promised and not yet over. After
+    # a crash, the member assumes that it has just promised this lease.
+    longest_lease_ms: Millis = Millis(0)
+    # `started_without_record` says that the member may have forgotten a promise, because its record
+    # was missing or may be an old one. It becomes False with the member's next promise.
+    started_without_record: bool = False
+    # `clean` says that this record was written at a clean stop. Only then `promised_until` and
+    # `embargo_until` are valid.
+    clean: bool = False
+    # `promised_until` is when the promise ends, on the CLOCK_BOOTTIME of the boot that wrote it.
+    promised_until: Millis = Millis(0)
+    # Until `embargo_until`, on the same clock, the member's votes and acks do not count.
     embargo_until: Millis = Millis(0)
-    config: PoolConfig | None = None  # The agreed configuration; None = that of the file.
-    file_lease_ms: Millis = Millis(0)  # In this member's file when it was last read.
-    drained_because: str = ""  # The operator's reason, and who it was.
-    # A hold with a time limit, on the clock of this boot. The holder needs no acks until then; any
-    # other member does not stand until then.
+    # `config` is the agreed configuration. While it is None, the member's own file is in force.
+    config: PoolConfig | None = None
+    # `file_lease_ms` is the lease in the member's file when the file was last read. It shows at the
+    # next start whether the administrator has changed the lease.
+    file_lease_ms: Millis = Millis(0)
+    # `drained_because` is the operator's reason for the drain, with the operator's name.
+    drained_because: str = ""
+    # `held_until` is the end of a pause or disable with a time limit, on the clock of this boot, or
+    # 0. The member that keeps the scheduler needs no acks until then. Any other member does not
+    # become a candidate until then.
     held_until: Millis = Millis(0)
-    hold_expired: bool = False  # This member has waited that long: the hold binds it no more.
-    mode: str = ""  # The confirmed HAD_ARBITRATION, or NO_MODE (mode.py); "" = it knows of none.
-    # `mark` is that of the last start that this member knows of (marks.py). It is None only in a
-    # record that an earlier release wrote.
+    # `hold_expired` says that this member has waited until `held_until`. The pause or disable in
+    # `config` then does not bind this member.
+    hold_expired: bool = False
+    # `mode` is the HAD_ARBITRATION that the pool has confirmed (membership/mode.py). It is NO_MODE
+    # during a change of the mode, and "" if the member knows of no confirmed mode.
+    mode: str = ""
+    # `mark` is the state mark of the last scheduler start that this member knows of
+    # (scheduler/marks.py). It is None only in a record that an earlier release wrote.
     mark: StateMark | None = None
     # `planned_end` is our last term whose scheduler was stopped on purpose. Nothing that this
     # scheduler wrote may be lost without an alarm.
@@ -75,7 +107,11 @@ class Record:
 
 @frozen_struct
 class Persist:
-    """Write the record to disk; then send `then` and report Persisted."""
+    """A Persist writes the member's record to disk.
+
+    When the record is on disk, the runtime sends the messages in `then`, and reports the event
+    Persisted.
+    """
 
     record: Record
     then: tuple[Send, ...] = ()
@@ -83,7 +119,11 @@ class Persist:
 
 @frozen_struct
 class Start:
-    """Start the scheduler; its tree gets SIGKILL at `deadline` (our own CLOCK_BOOTTIME)."""
+    """A Start has the supervisor start the scheduler for this term.
+
+    All processes of the scheduler get SIGKILL at `deadline`, on our own CLOCK_BOOTTIME, unless an
+    Extend moves the deadline.
+    """
 
     term: Term
     deadline: Millis
@@ -91,7 +131,10 @@ class Start:
 
 @frozen_struct
 class Extend:
-    """Move the deadline; the supervisor client checks that this is acknowledged."""
+    """An Extend moves the deadline at which the scheduler of this term is killed to a later time.
+
+    The runtime checks that the supervisor's side acknowledges the new deadline.
+    """
 
     term: Term
     deadline: Millis
@@ -99,19 +142,24 @@ class Extend:
 
 @frozen_struct
 class EndLeadership:
-    """End the scheduler for good, and reveal the term's secret. STOPPED reports the end.
+    """An EndLeadership stops the scheduler, and forbids any further start in this term.
 
-    `kill`: SIGKILL at once; else gracefully first.
+    The supervisor then reveals the secret that proves the end of the leadership. A
+    ControlleeChanged with the state STOPPED reports the end.
     """
 
     term: Term
+    # With `kill`, the scheduler gets SIGKILL at once. Otherwise it first gets time to stop.
     kill: bool
     because: str
 
 
 @frozen_struct
 class ChangeTerm:
-    """The running tree of `term` goes on as `to`: its leader took a higher term."""
+    """A ChangeTerm tells the supervisor that the scheduler of `term` now belongs to term `to`.
+
+    The leader has taken a higher term, and the scheduler goes on running.
+    """
 
     term: Term
     to: Term
@@ -119,7 +167,11 @@ class ChangeTerm:
 
 @frozen_struct
 class EndRun:
-    """End the scheduler, gracefully first, and keep leading. STOPPED (not `asked`) reports it."""
+    """An EndRun stops the scheduler gracefully, while this member stays the leader.
+
+    The scheduler may be started again in the same term. A ControlleeChanged with the state STOPPED,
+    and without `asked`, reports the end.
+    """
 
     term: Term
     because: str
@@ -127,34 +179,46 @@ class EndRun:
 
 @frozen_struct
 class Run:
-    """Run an administrator's command, or ask the replication daemon. ActionFinished answers.
+    """A Run starts a hook, a probe, the fence command, or a request to the replication daemon.
 
-    If a reload has removed the hook meanwhile, report it as done: it must not veto.
+    An ActionFinished with the same `id` reports the result. If a reload has removed the hook
+    meanwhile, the runtime reports the hook as done, so that it cannot prevent a start.
     """
 
     id: int
     action: ActionKind
     term: Term
     cause: Cause
-    old: Name | None = None  # The leader before.
-    new: Name | None = None  # The leader after.
+    # `old` and `new` are the leaders before and after the change that the action belongs to. They
+    # are None if they are unknown, or if the action does not need them.
+    old: Name | None = None
+    new: Name | None = None
 
 
 @frozen_struct
 class Cancel:
-    """Kill this command, it is not needed any more. ActionFinished still reports its end."""
+    """A Cancel stops the action that the Run with this `id` has begun.
+
+    For a command, an ActionFinished still reports the end. A request to the replication daemon gets
+    no answer.
+    """
 
     id: int
 
 
 @frozen_struct
 class Emit:
-    """Tell people: log, history, metrics, traces. Nothing in the pool depends on this."""
+    """An Emit writes an event to the log, the history, the metrics and the traces.
+
+    It is only for people: no decision in the pool depends on it.
+    """
 
     role: Role
     term: Term
     event: LogEvent
-    cause: Cause | None = None  # Only if the role changed.
+    # `cause` is set only at the daemon's start, at a change of the role, and when two leaders meet.
+    # `was` is the role before that.
+    cause: Cause | None = None
     was: Role | None = None
     warning: bool = False
 
@@ -165,17 +229,19 @@ class Emit:
 
 @frozen_struct
 class Answer:
-    """The reply to an operator's command."""
+    """An Answer is the reply to the operator's order that had this `id`."""
 
     id: int
     ok: bool
     text: str
-    unknown: bool = False  # Not ok, but not refused either: it has begun, and may go on.
+    # `unknown` says that the order has neither succeeded nor been refused: it has begun, and may
+    # still take effect. `ok` is then False.
+    unknown: bool = False
 
 
 @frozen_struct
 class Quit:
-    """End this daemon cleanly: all is stopped, sent and written."""
+    """A Quit makes this daemon exit with `code`, after all has been stopped, sent and written."""
 
     code: int
 
@@ -201,7 +267,10 @@ Effect = (
 
 
 class EffectHandler(Protocol):
-    """Implemented by runtime/driver.py and, in tests/simulator, by daemon.py and small.py."""
+    """An EffectHandler carries out the core's effects, with one method for each kind of effect.
+
+    runtime/driver.py implements it, and so do daemon.py and small.py in tests/simulator.
+    """
 
     def send(self, effect: Send) -> None: ...
     def send_datagram(self, effect: SendDatagram) -> None: ...
@@ -219,6 +288,7 @@ class EffectHandler(Protocol):
 
 
 def carry_out(effects: Iterable[Effect], handler: EffectHandler) -> None:
+    """Call the handler's method for each of the effects, in order."""
     for effect in effects:
         match effect:
             case Send():

@@ -1,4 +1,8 @@
-"""Everything that can happen to a member."""
+"""This module defines the events: everything that can happen to a member, as input for the core.
+
+An order, such as Handover or Drain, has an `id`. The core replies with an Answer that has the same
+`id`.
+"""
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import DeathProof, Hello, Message, ServiceReport
@@ -18,14 +22,20 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class Tick:
-    """Time went by. `due`: when we wanted to wake up; if it is later now, we were not scheduled."""
+    """A Tick wakes the core, so that it can act on its timeouts."""
 
+    # `due` is when the core wanted to wake up. If the present time is much later, the kernel has
+    # not scheduled this process.
     due: Millis
 
 
 @frozen_struct
 class Received:
-    """A member's message. The runtime has checked pool, sender and (except in Hello) identity."""
+    """A Received says that a message from a peer has arrived.
+
+    The runtime has already checked the pool, the sender and (except in a Hello) the sender's
+    settings.
+    """
 
     sender: Name
     message: Message
@@ -33,22 +43,33 @@ class Received:
 
 @frozen_struct
 class PeerRefused:
-    """A peer that must not take part: other identity, our own name, or too new a protocol.
+    """A PeerRefused says that the runtime has refused a peer, which must not take part.
 
-    A stranger is reported once for each reason; each time with an empty reason if its Hello has an
-    agreed configuration.
+    The peer may have other settings, use our own name, or speak another protocol. In mode lock, the
+    peer may also be the lock, if the lock cannot be used.
+
+    A peer in our list is reported at each refusal. Any other caller is reported once for each
+    reason. Such a caller is also reported with an empty reason whenever its Hello has an agreed
+    configuration, because we may belong to its pool.
     """
 
     sender: Name
     because: str
-    hello: Hello | None = None  # The peer's Hello, if that can be believed.
-    lacks_state: str = ""  # Of the lock: why the scheduler's state is not here either.
-    is_twin: bool = False  # It is a second machine under the name of a peer (twins.py).
+    # `hello` is the peer's Hello, or None if there is no Hello that can be believed.
+    hello: Hello | None = None
+    # `lacks_state` is set only if `sender` is the lock. It says why the scheduler's state is
+    # missing on this machine, too.
+    lacks_state: str = ""
+    # `is_twin` says that the caller is a second machine under a peer's name (membership/twins.py).
+    is_twin: bool = False
 
 
 @frozen_struct
 class HandshakeFailed:
-    """A hadelect with another authority or another TLS setting answers at this peer's address."""
+    """A HandshakeFailed says that the hadelect at a peer's address cannot be verified.
+
+    That hadelect has another certificate authority or another TLS setting than ours.
+    """
 
     peer: Name
     because: str
@@ -56,30 +77,41 @@ class HandshakeFailed:
 
 @frozen_struct
 class DeathNotice:
-    """A leader's supervisor revealed this secret, so the leader's scheduler is dead."""
+    """A DeathNotice says that a leader's supervisor has announced the death of its scheduler.
+
+    The core believes the notice only if the secret in `proof` matches the hash in that leader's
+    heartbeats.
+    """
 
     proof: DeathProof
 
 
 @frozen_struct
 class SupervisorReady:
-    """No process of an earlier run is left. The hash is that of the next leadership's secret."""
+    """A SupervisorReady says that no process of an earlier scheduler is left on this machine."""
 
+    # `secret_hash` is the SHA-256 of the secret for this member's next leadership.
     secret_hash: str
-    has_program: bool = True  # False: it was started as a witness, and cannot run the scheduler.
+    # `has_program` is False if HAD was started as a witness, and so cannot run the scheduler.
+    has_program: bool = True
 
 
 @frozen_struct
 class OrphanStillRunning:
-    """A process of an earlier run cannot be killed: stay PRE and unfit until it is gone."""
+    """An OrphanStillRunning says that a process of an earlier scheduler may still run here.
+
+    The member is unfit until the supervisor reports that it is ready. A member that is starting
+    stays in the role PRE until then.
+    """
 
     because: str
 
 
 @frozen_struct
 class ForeignControllee:
-    """The scheduler's program runs on this machine, but hadelect did not start it. Empty text: it
-    has ended.
+    """A ForeignControllee says that a scheduler runs on this machine that hadelect did not start.
+
+    If `because` is empty, that scheduler has exited.
     """
 
     because: str
@@ -87,30 +119,36 @@ class ForeignControllee:
 
 @frozen_struct
 class ActivationChanged:
-    """Why `activate` or `deactivate` keeps this member from leading. Empty text: neither does."""
+    """An ActivationChanged says whether this member is activated, and so may lead."""
 
+    # `because` says that the member waits for `hadelect activate`, or was deactivated. It is "" if
+    # the member is activated.
     because: str
-    is_deactivated: bool = False  # Then it gives no vote either.
+    # `is_deactivated` says that the member was deactivated. Then it does not vote either.
+    is_deactivated: bool = False
 
 
 @frozen_struct
 class ReadinessChanged:
-    """Why the scheduler would be of no use on this machine yet; empty text: it would be."""
+    """A ReadinessChanged says whether a scheduler on this machine could serve users well."""
 
+    # `because` says why the member is not ready. It is "" if the member is ready.
     because: str
-    is_unable: bool = False  # It cannot take the service address or the state.
+    # `is_unable` says that the reason is grave, such as a service address or a state that the
+    # member cannot take.
+    is_unable: bool = False
 
 
 @frozen_struct
 class ServiceChanged:
-    """This member's findings about the scheduler's service have changed."""
+    """A ServiceChanged brings this member's new findings about the scheduler's service to users."""
 
     report: ServiceReport
 
 
 @frozen_struct
 class ServiceLogged:
-    """The scheduler's module has something for the log and the history."""
+    """A ServiceLogged brings a log line from the code that watches the scheduler's service."""
 
     event: LogEvent
     warning: bool = False
@@ -118,7 +156,10 @@ class ServiceLogged:
 
 @frozen_struct
 class SchedulerStuck:
-    """The scheduler of this term will never answer again. No further probe is needed."""
+    """A SchedulerStuck says that the scheduler of this term will never answer again.
+
+    So the leader ends the scheduler without waiting for further health probes.
+    """
 
     term: Term
     because: str
@@ -126,10 +167,10 @@ class SchedulerStuck:
 
 @frozen_struct
 class ControlleeChanged:
-    """The state of the process tree of `term`, verified by the supervisor.
+    """A ControlleeChanged says that the scheduler of `term` has started, ended or cannot be killed.
 
-    STOPPED: nothing of the tree is left. `asked`: we asked for this stop. Only then `secret` is
-    set, because that leadership can never start again, and `next_secret_hash` replaces our hash.
+    The supervisor has verified this. The state STOPPED means that no process of the scheduler is
+    left.
     """
 
     term: Term
@@ -137,16 +178,26 @@ class ControlleeChanged:
     pid: int = 0
     since: str = ""
     because: str = ""
+    # `asked` says that the leadership has ended for good, so its scheduler can never start again.
+    # It is False after a crash, and after a stop for a restart.
     asked: bool = False
+    # `exec_failed` says that the scheduler's program could not be executed.
     exec_failed: bool = False
-    lacks_state: bool = False  # The scheduler was not started, because its state is gone.
+    # `lacks_state` says that the scheduler was not started, because its state files are gone.
+    lacks_state: bool = False
+    # `secret` proves the end of this leadership to the other members. It is set only with `asked`,
+    # and only if the supervisor has answered.
     secret: str = ""
+    # With `asked`, `next_secret_hash` replaces the hash for this member's next leadership.
     next_secret_hash: str = ""
 
 
 @frozen_struct
 class ActionFinished:
-    """How the command of that Run ended."""
+    """An ActionFinished says how a hook, a probe or another action has ended.
+
+    `id` is the id of the Run effect that asked for the action.
+    """
 
     id: int
     outcome: Outcome
@@ -155,15 +206,19 @@ class ActionFinished:
 
 @frozen_struct
 class ReplicaChanged:
-    """Our replication daemon reports on our copy of the state, or has fallen silent."""
+    """A ReplicaChanged brings the local replication daemon's report about our copy of the state."""
 
     replica: Replica
+    # `silent` says that the daemon does not answer. Then `replica` is not its own report.
     silent: bool = False
 
 
 @frozen_struct
 class ReplicationLogged:
-    """News for people: versions were kept aside, an operator accepted a loss …"""
+    """A ReplicationLogged brings a line for log and history from the replication daemon.
+
+    For example, the daemon has made a saved copy, or an operator has accepted a loss.
+    """
 
     because: str
     warning: bool = False
@@ -171,52 +226,74 @@ class ReplicationLogged:
 
 @frozen_struct
 class Persisted:
-    """The record with this serial number, and all before it, are on disk."""
+    """A Persisted says that the write of the member's record with this serial has reached the disk.
+
+    It also confirms every write with a lower serial.
+    """
 
     serial: int
 
 
 @frozen_struct
 class PersistFailed:
+    """A PersistFailed says that the write of the member's record with this serial has failed."""
+
     serial: int
     because: str
 
 
 @frozen_struct
 class Handover:
-    """Operator: move the leadership. `force`: even if the stop failed or no member is fit."""
+    """A Handover is an operator's order to move the leadership to another head node."""
 
     id: int
+    # `to` is the successor, or None if the leader shall choose one.
     to: Name | None
     because: str
+    # `force` moves the leadership even if the scheduler cannot be killed, if no other head node is
+    # fit, or if changes would be lost.
     force: bool = False
     dry_run: bool = False
-    even_if_not_ready: bool = False  # Also if the successor cannot take the address or the state.
+    # `even_if_not_ready` moves the leadership even if the successor cannot take the service address
+    # or the state.
+    even_if_not_ready: bool = False
 
 
 @frozen_struct
 class MakeWay:
-    """The leader has found that its scheduler is of no use here, and that `to` could do better."""
+    """A MakeWay is hadelect's own order to hand over to `to` because of trouble on the leader.
+
+    The leader has found that its scheduler cannot serve users here, and that `to` could do better.
+    """
 
     id: int
     to: Name
     because: str
-    cannot_save: bool = False  # Its disk is full, so it moves even without the last changes.
+    # `cannot_save` says that the leader's disk is full. The leader then hands over even if its last
+    # changes cannot be copied.
+    cannot_save: bool = False
 
 
 @frozen_struct
 class Drain:
-    """Operator: a drained member does not lead until it is undrained."""
+    """A Drain is an operator's order to drain or undrain this member.
+
+    A drained member does not lead, but still votes.
+    """
 
     id: int
     drained: bool
     because: str
+    # `force` drains the member even if no other head node could lead.
     force: bool = False
 
 
 @frozen_struct
 class Retry:
-    """Operator: the cause is repaired, so forget the failures of this member and its cooldown."""
+    """A Retry is an operator's order to forget this member's failures and its cooldown.
+
+    The operator gives this order after repairing the cause of the failures.
+    """
 
     id: int
     because: str
@@ -224,24 +301,29 @@ class Retry:
 
 @frozen_struct
 class ChangePool:
-    """Operator: the pool shall have these members. `seen`: the configuration that this changes.
-
-    `force`: also if a new member does not answer.
-    """
+    """A ChangePool is an operator's order to give the pool these head nodes and witnesses."""
 
     id: int
     members: tuple[Name, ...]
     witnesses: tuple[Name, ...]
     because: str
+    # `seen` is the id of the agreed configuration that the operator wants to change. The order is
+    # refused if the pool has another configuration by now.
     seen: ConfigId
-    lease_ms: Millis = Millis(0)  # 0 = as it is.
+    # `lease_ms` is the new lease, or 0 if the lease stays as it is.
+    lease_ms: Millis = Millis(0)
+    # `force` makes the change even if a new member does not answer.
     force: bool = False
     dry_run: bool = False
 
 
 @frozen_struct
 class ForcePool:
-    """Operator: these members are gone for good, and without them no majority is left."""
+    """A ForcePool is an operator's order to go on without the `lost` members (`member force`).
+
+    The operator vouches that these members are gone for good. The order is for a pool that cannot
+    elect a leader without them.
+    """
 
     id: int
     lost: tuple[Name, ...]
@@ -250,52 +332,56 @@ class ForcePool:
 
 @frozen_struct
 class HoldPool:
-    """Operator: the leader keeps the scheduler, nobody else may lead. `hold` None: that is over.
+    """A HoldPool is an operator's order to begin or to end a pause or disable.
 
-    `lost`: the member that holds the pool is gone, and cannot end it itself.
-    `absent`: it begins without these members.
+    During a pause or disable, the scheduler stays on one member, and no other member may lead.
     """
 
     id: int
+    # `hold` is the pause or disable to begin. It is None if the present one shall end.
     hold: Hold | None
     because: str
+    # `lost` names the member that keeps the scheduler, if that member is gone and so cannot end the
+    # pause or disable itself.
     lost: Name | None = None
+    # `absent` names the lost members without which the pause or disable begins.
     absent: tuple[Name, ...] = ()
     dry_run: bool = False
 
 
 @frozen_struct
 class Restart:
-    """Operator: end the scheduler and start it again here. The leadership goes on."""
+    """A Restart is an operator's order to restart the scheduler on the same leader."""
 
     id: int
     because: str
-    stop_only: bool = False  # It stays stopped until the next Restart, or until a hold ends.
+    # With `stop_only`, the scheduler stays stopped until the next Restart, or until a pause or
+    # disable ends.
+    stop_only: bool = False
 
 
 @frozen_struct
 class Shutdown:
-    """Clean stop of this daemon (SIGTERM)."""
+    """A Shutdown asks this daemon to stop cleanly, for example after SIGTERM."""
 
     because: str
 
 
 @frozen_struct
 class Reloaded:
-    """The configuration was read again: `rules` are valid from the next step on.
+    """A Reloaded says that the configuration file was read again."""
 
-    Their identity is the old one. `warning`: the new one was refused, in whole or in part.
-    """
-
+    # `rules` are valid from the next step on. Their identity is always the old one.
     rules: Rules
     because: str
+    # `warning` says that the new configuration was refused, in whole or in part.
     warning: bool = False
-    unchanged: bool = False  # No variable has another value.
+    # `unchanged` says that every variable has the same value as before.
+    unchanged: bool = False
 
 
-Order = (
-    Handover | MakeWay | Drain | Retry | ChangePool | ForcePool | HoldPool | Restart
-)  # An operator waits for the Answer.
+# The sender of an Order waits for an Answer.
+Order = Handover | MakeWay | Drain | Retry | ChangePool | ForcePool | HoldPool | Restart
 Command = Order | Shutdown
 
 Event = (

@@ -1,8 +1,8 @@
-"""Immutable values: written and type-checked as dataclasses, made by msgspec.
+"""This module makes immutable classes that are written like dataclasses, but built by msgspec.
 
-A daemon has some 200 such classes, and each step makes a few new values. With real dataclasses,
-generating their methods took a fifth of the daemon's start, and running them took most of the
-simulator's time.
+A daemon has some 200 such classes, and each step makes a few new values. Real dataclasses are too
+slow: generating their methods takes a fifth of the daemon's start, and running these methods takes
+most of the simulator's time.
 """
 
 from functools import cached_property
@@ -17,8 +17,10 @@ if TYPE_CHECKING:
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
 
     class Frozen(msgspec.Struct):
-        """The base of an immutable class that has a mutable subclass. The type checker allows no
-        such pair: it takes both for mutable, and only the interpreter refuses an assignment.
+        """Frozen is the base of an immutable class that has a mutable subclass.
+
+        The type checker allows no such pair of classes. So it is told that both are mutable, and
+        only the interpreter refuses an assignment.
         """
 
 else:
@@ -30,9 +32,10 @@ else:
 
 @dataclass_transform(frozen_default=True)
 def frozen_struct(kind: type[T]) -> type[T]:
-    """Build a msgspec.Struct from annotated fields; `dataclasses.asdict` does not work on it.
+    """Turn a class with annotated fields into an immutable msgspec.Struct.
 
-    A class with a `cached_property` gets a __dict__ for it. A copy computes the value again.
+    `dataclasses.asdict` does not work on the result. A class with a `cached_property` gets a
+    __dict__ for the cached value. A copy made by `replace` computes that value again.
     """
     body = {k: v for k, v in vars(kind).items() if k not in {"__dict__", "__weakref__"}}
     caches = any(isinstance(member, cached_property) for member in body.values())
@@ -44,18 +47,18 @@ astuple = msgspec.structs.astuple
 
 
 def is_frozen(kind: Any) -> bool:
-    """Whether `kind` was made by `frozen_struct`."""
+    """Return whether `kind` is a msgspec.Struct class, such as `frozen_struct` makes."""
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
 def names_of(kind: Any) -> tuple[str, ...]:
-    """The names of the fields, in order."""
+    """Return the names of the fields of a frozen struct or of its class, in order."""
     names: tuple[str, ...] = kind.__struct_fields__
     return names
 
 
-# Fields that have another name on disk. Users and older releases read it: if you rename a stored
-# field, add a row.
+# These fields have another name on disk than in the code. Users and older releases read the names
+# on disk. If you rename a stored field, add a row.
 _STORED_NAMES = {
     "action": "errand",
     "action_serial": "errand_serial",
@@ -72,14 +75,15 @@ _STORED_NAMES = {
 
 
 def stored_names(kind: Any) -> dict[str, str]:
-    """For each field, in order: its name on disk, and in the code."""
+    """Return a dict from each field's name on disk to its name in the code, in field order."""
     return {_STORED_NAMES.get(name, name): name for name in names_of(kind)}
 
 
 def as_stored(value: Any) -> dict[str, Any]:
+    """Return the fields of a frozen struct as a dict whose keys are their names on disk."""
     return {key: getattr(value, name) for key, name in stored_names(type(value)).items()}
 
 
 def asdict(value: Any) -> dict[str, Any]:
-    """The fields as a dict; their values are not converted."""
+    """Return the fields of a frozen struct as a dict. Nested structs are not converted."""
     return msgspec.structs.asdict(value)

@@ -1,8 +1,11 @@
-"""The core's entry points: `boot`, then `step` for every event, and `wake_at` for the next Tick.
+"""This module has the entry points of the core: `boot`, `step` and `wake_at`.
 
-1. A leader checks its authority before it handles an event.
-2. Other timeouts act only on a Tick, so that waiting messages are handled first.
-3. Same arguments, same answer: no clock, no random numbers, no I/O.
+The runtime calls `boot` once, `step` for every event, and `wake_at` to learn when the next Tick is
+due.
+
+1. Before a leader handles an event, it checks that its lease has not ended.
+2. All other timeouts act only on a Tick, so that messages that wait are handled first.
+3. The same arguments always give the same result. There is no clock, no random number and no I/O.
 """
 
 from typing import assert_never
@@ -110,18 +113,23 @@ from hadelect.core.vocabulary import (
 
 __all__ = ["boot", "step", "wake_at"]
 
-REFUSAL_QUIET_MS = 10_000  # Minimum time between two log lines about one refused peer.
+# Two log lines about the same refused peer are at least REFUSAL_QUIET_MS apart.
+REFUSAL_QUIET_MS = 10_000
 
 
 def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> Decision:
-    """Return the state of a member that starts, in role PRE.
+    """Return the first state and the first effects of a member whose daemon starts.
 
-    `found` is its record from disk, or None. `same_boot`: this is the newest record, written since
-    this machine booted. A record from a clean stop of this boot says until when the last promise
-    holds. Any other says only to whom: the member then assumes its longest lease ever promised.
+    `found` is the member's record from disk, or None. `same_boot` says that `found` is the newest
+    record, and was written since this machine booted.
 
-    Mode majority: a record that is not of the same boot may be a backup that lacks the last
-    promise. The member keeps the content, but waits to vote like one without a record.
+    The member must honour its last promise to a leader. A record of a clean stop in this boot says
+    when that promise ends. Any other record only names the leader. The member then assumes that it
+    has just promised the longest lease in the record.
+
+    In mode majority, a record of another boot may be a backup that lacks the last promise. The
+    member uses the content of that record, but waits before it votes, like a member without a
+    record.
     """
     record = replace(found or Record(started_without_record=True), serial=1)
     record = replace(record, file_lease_ms=rules.lease_ms)
@@ -131,19 +139,20 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         record = replace(record, longest_lease_ms=max(record.longest_lease_ms, rules.lease_ms))
         record = replace(record, mode=record.mode or rules.identity.arbitration.value)
     record = replace(marks.at_boot(rules, record), clean=False)
-    if not (same_boot and record.held_until):  # Its clock has begun anew.
+    # After a reboot, the stored time is on another clock.
+    if not (same_boot and record.held_until):
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
     if rules.counts_votes and not same_boot:
         record = replace(record, started_without_record=True)
-    # In mode lock the lock remembers for all.
+    # In mode lock, the lock remembers the terms and promises for all members.
     started_without_record = record.started_without_record and not rules.uses_lock
     # Only a clean record of this boot says for how long the vote embargo still lasts.
     embargoed = started_without_record and not (found and found.clean and same_boot)
     alone = not rules.peers
     promised = promise_length(Millis(max(rules.lease_ms, record.longest_lease_ms)))
     listens = promised + rules.stagger_ms
-    if alone:  # It may belong to a pool that it does not know: the members of that one call.
+    if alone:  # If it belongs to a pool that it does not know, that pool's members will call.
         listens = min(listens, CALL_MS) if record.started_without_record or own.peers else 0
     elif rules.holds:  # Others may know that its hold is over.
         listens = min(listens, CALL_MS)
@@ -159,10 +168,10 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         started_without_record=started_without_record and max(record.term, record.led) == NO_TERM,
         embargo_until=Millis(now + silence) if embargoed and not needs_nobody else LONG_AGO,
         report_due=now,
-        # Wait until members that hear all others may vote: earlier, nobody votes.
+        # An earlier election would fail, because members that have just started cannot vote yet.
         patience_until=Millis(now + listens),
         peers=tuple(PeerView(name) for name in rules.peers),
-        # A record of an unclean stop is on disk and already names the promise's holder.
+        # A record of an unclean stop is on disk, and already names the leader with our promise.
         promise_serial=0 if found and not found.clean else 1,
         replica=UNKNOWN_YET if rules.replicates and not rules.witness else None,
         config_serial=0 if found else 1,
@@ -176,13 +185,17 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
 
 
 def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: bool) -> None:
-    """Restore the promise of the previous run."""
+    """Restore from the record the promise to a leader that this member made before it restarted.
+
+    After a clean stop in the same boot, also restore the time until which the member may not vote.
+    """
     exact = found.clean and same_boot
     if exact and found.embargo_until > state.now:
         state.embargo_until = found.embargo_until
     holder = found.promised_to
     if holder is None or holder == rules.me:
-        return  # A promise to ourselves: our tree is verified dead before we leave PRE.
+        # A promise to ourselves is void: our scheduler is verified dead before we leave PRE.
+        return
     longest = max(rules.lease_ms, found.longest_lease_ms)
     until = found.promised_until if exact else Millis(state.now + promise_length(Millis(longest)))
     state.promise = Promise(found.promised_term, holder, until, found.promised_life)
@@ -190,7 +203,10 @@ def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: boo
 
 
 def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
-    """Handle one event. `own`: the rules of this member's file."""
+    """Handle one event, and return the member's new state together with the effects to carry out.
+
+    `own` are the rules of this member's own file, without the settings that the pool has agreed on.
+    """
     state = Draft.of(before)
     state.now = now
     if state.quit_serial:
@@ -200,7 +216,8 @@ def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
     if type(event) is Reloaded:
         pool_config.on_new_file(own, state, event.rules)
         event = replace(event, rules=pool_config.rules_in_force(event.rules, state))
-    # A refusal by a list that has just been replaced is void: that peer connects again.
+    # If the refused Hello has just brought us a newer list, ignore the refusal. That peer connects
+    # again, and is then judged by the new list.
     void = type(event) is PeerRefused and state.record.config != before.record.config
     if not void:
         pool_config.update_peers(own, state)
@@ -212,11 +229,16 @@ def step(own: Rules, before: State, event: Event, now: Millis) -> Decision:
 
 
 def hold_of(state: State) -> Hold | None:
+    """Return the pause or disable that binds this member, or None if none does."""
     config = state.record.config
     return config.hold if config and not state.record.hold_expired else None
 
 
 def handle(rules: Rules, state: Draft, event: Event) -> None:
+    """Pass the event to its handler, and then continue all work that was waiting for an event.
+
+    A leader whose lease has ended leaves its role first, so that no handler acts on an ended lease.
+    """
     if state.leading and state.now >= state.leading.authority_until:
         why = logged(Kind.LOCK_RAN_OUT if rules.uses_lock else Kind.LEASE_RAN_OUT)
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
@@ -237,7 +259,10 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
 
 
 def update_state_mark(rules: Rules, state: Draft) -> None:
-    """Send a new state mark to the voters at once, and start the scheduler when they have it."""
+    """Tell the voters on which state this leader runs, and start once they have stored that.
+
+    A new state mark goes out in a heartbeat at once, because the first start waits for it.
+    """
     start_gate.ask_again_if_outdated(rules, state)
     if start_gate.mark_start(rules, state):
         leader.say_alive(rules, state)
@@ -245,7 +270,10 @@ def update_state_mark(rules: Rules, state: Draft) -> None:
 
 
 def on_quitting(state: Draft, event: Event) -> None:
-    """The clean record is being written: promise nothing any more."""
+    """Exit once the last write of the record has ended, and ignore every other event.
+
+    That record lists all promises of the member, so the member must not make another promise.
+    """
     match event:
         case Persisted(serial):
             resign.quit_now(state, serial, "")
@@ -324,7 +352,8 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
 
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
-    if state.durable < state.mode_serial:  # Others wait for it.
+    """Note that a write of the record has reached the disk, and continue what waited for it."""
+    if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
     lifecycle.on_write_succeeded(state, written.serial)
@@ -335,9 +364,10 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
+    """Remember and log that a peer is incompatible, and react if that peer says that it leads."""
     because, hello = refused.because, refused.hello
     if refused.sender not in rules.peers:
-        if because:  # Otherwise only its Hello counted: `hear_config` has read it.
+        if because:  # Without a reason, only the Hello mattered, and `hear_config` has read it.
             state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=happening(refused))
         return
     if refused.is_twin:
@@ -345,7 +375,9 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
         return
     view = state.peer(refused.sender)
     news = is_refusal_news(view, because, state.now)
-    if hello or not reaches(rules, view, state.now):  # Else a second process used its name.
+    # A refusal without a Hello says nothing about a peer that we still hear: a second process has
+    # used its name.
+    if hello or not reaches(rules, view, state.now):
         view = replace(view, refused_because=because, refused_at=state.now, misfit=hello)
     view = replace(view, lacks_state=refused.lacks_state)
     if news:
@@ -362,6 +394,7 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
 
 
 def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> None:
+    """Remember that a peer cannot be verified, and warn if that begins to block an election."""
     if failed.peer not in rules.peers:
         return
     before, view = unverified_peer(rules, state), state.peer(failed.peer)
@@ -371,7 +404,11 @@ def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> 
 
 
 def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
-    """Whether the reason is new. Two HADs with one name change it for ever, so limit the rate."""
+    """Return whether this reason for refusing a peer should be logged.
+
+    A reason is logged if it is new, but at most once in REFUSAL_QUIET_MS. Two HADs with one name
+    would otherwise fill the log, because they change the reason again and again.
+    """
     changed = because != view.refused_because or because != view.logged_refusal
     return changed and now - view.logged_refusal_at >= REFUSAL_QUIET_MS
 
@@ -380,7 +417,7 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
     if sender not in rules.peers:
         return
     if rules.machines and not is_from_counted_machine(rules, state, sender, message):
-        return  # Its stream is about to be closed.
+        return  # The stream of this refused machine is about to be closed.
     match message:
         case Probe(_, sent_at):
             goes_on = state.leading is not None and state.now < state.leading.deadline
@@ -404,17 +441,23 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
 
 
 def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: Message) -> bool:
-    """A Hello says whose stream begins. The handshake has judged it already."""
+    """Return whether the message comes from the machine that the pool accepts under this name.
+
+    A Hello is always accepted, because the handshake has already checked its machine.
+    """
     return type(message) is Hello or rules.counts_machine(sender, state.peer(sender).machine)
 
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
-    """Handle a message that proves that the peer is alive. Most carry its PeerState."""
+    """Note that the sender is alive, store its report about itself, and handle its message.
+
+    A message that claims a term of another member is not handled.
+    """
     view, peer_state = state.peer(sender), peer_state_in(message)
     if not uses_own_term(rules, sender, message):
-        if sender in rules.guests:  # It leads or stands by another list: only note that.
+        if sender in rules.guests:  # It uses another list of members, so only note its report.
             state.update_peer(as_heard(view, state.now, peer_state))
-        return  # Otherwise a faulty peer claims the term of another member.
+        return  # Any other sender of such a term is faulty.
     if peer_state is None:
         state.update_peer(as_heard(with_vote(view, message, state.now), state.now))
     else:
@@ -431,8 +474,11 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
 
 
 def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
-    """A leader renews the lock within a lease, an older copy of it, too; only a holder need not. So
-    what shows no leader for two leases while one is heard is another directory.
+    """Detect that this member's lock file is not the one that the leader renews (mode lock).
+
+    A leader renews the lock within every lease, even a lock that was restored from a backup. Only
+    during a pause or disable it need not. So if our lock shows no leader for two leases while we
+    hear a leader, our lock is in another directory.
     """
     before = state.peer(LOCK).peer_state
     if (lock.leader and lock.term >= state.term) or (before and before.lock != lock.lock):
@@ -446,7 +492,7 @@ def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
 
 
 def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
-    """False if the message claims a term that only another member may take."""
+    """Return False if the sender leads or asks for votes in a term of another member."""
     match message:
         case Alive(term) | VoteRequest(term) | Leader(term):
             return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)
@@ -455,7 +501,10 @@ def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
 
 
 def as_heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
-    """Mark the peer as alive and compatible. Its last `peer_state` is valid until the next one."""
+    """Return the view of a peer, updated to say that the peer is alive and compatible now.
+
+    If `peer_state` is None, the peer's last report about itself stays in the view.
+    """
     view = replace(
         view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""
     )
@@ -466,12 +515,18 @@ def as_heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -
 
 
 def after_restart(peer_state: PeerState) -> PeerState:
-    """A restarted peer leads and runs nothing until it says so. Data on its disk still holds."""
+    """Return what remains true of a peer's last report after that peer's daemon has restarted.
+
+    The peer does not lead and runs no scheduler until it says so. What is on its disk stays valid.
+    """
     return replace(peer_state, role=Role.PRE, leader=None, hears=(), controllee=Controllee())
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
-    """A Vote also reports the voter's copy of the state, and its state mark."""
+    """Return the view of a peer, updated with the copy and the state mark that its Vote reports.
+
+    Return the view unchanged for any other message.
+    """
     peer_state = view.peer_state
     if type(message) is not Vote or peer_state is None:
         return view
@@ -485,6 +540,7 @@ def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
 
 
 def peer_state_in(message: Message) -> PeerState | None:
+    """Return the sender's report about itself, or None if this kind of message carries none."""
     match message:
         case Report(peer_state):
             return peer_state
@@ -543,10 +599,12 @@ def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message)
 
 # --- Time: what a Tick does, and when the next one is due ---
 #
-# A busy member must not take its leader for dead. If it wakes late, it waits longer by its own
-# delay, at most one lease per silence. Mode none: after a delay of one lease or longer it acts like
-# a member that starts, because others may have elected a leader and its connections may be gone. It
-# waits for one lease, even if it hears that the old leadership has ended.
+# A busy member must not take its leader for dead. If the member wakes up late, it waits longer for
+# the leader by its own delay. These additions are at most one lease for each silence of the leader.
+#
+# In mode none, a member that was delayed for a lease or longer acts like a member that starts. The
+# others may have elected a leader meanwhile, and its connections may be gone. So it waits for one
+# lease, even if it hears that the old leadership has ended.
 
 
 def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
@@ -571,6 +629,7 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
 
 
 def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
+    """Wait longer for the leader, because this process has woken up `late` milliseconds late."""
     carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
         state.started_at = state.now
@@ -583,7 +642,10 @@ def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
-    """We were away, not the peers: those reached before our delay still count as reached."""
+    """Keep our own stall of `late` milliseconds from counting as silence of the peers.
+
+    A peer that we reached before the stall still counts as reached.
+    """
     before = Millis(state.now - late)
     state.peers = tuple(
         replace(peer, heard_at=min(state.now, Millis(peer.heard_at + late)))
@@ -596,7 +658,11 @@ def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def report(rules: Rules, state: Draft) -> None:
-    """Send a Report to every peer but the leader, which gets our acks."""
+    """Send our state to the peers in a Report, if one is due.
+
+    A leader sends no Reports. A leader that we have just heard gets none, because our acks carry
+    the same state.
+    """
     if state.role is Role.LEADER or state.now < state.report_due:
         return
     acked = state.leader if state.now - state.heard_at < rules.report_ms else None
@@ -606,13 +672,14 @@ def report(rules: Rules, state: Draft) -> None:
 
 
 def report_length(rules: Rules, state: State) -> int:
-    """The interval of our Reports, shorter if the leader's lease is shorter than our own."""
+    """Return the interval between our Reports, which shrinks if the leader's lease is short."""
     if not state.lease_ms:
         return rules.report_ms
     return min(rules.report_ms, max(rules.stall_ms, state.lease_ms // 3))
 
 
 def tick_passive(rules: Rules, state: Draft) -> None:
+    """Act on the timeouts of a standby or witness, such as the end of the wait for a leader."""
     if rules.never_leads:
         hold.tick(rules, state)
         return
@@ -627,15 +694,22 @@ def tick_passive(rules: Rules, state: Draft) -> None:
 
 
 def patience_is_over(rules: Rules, state: State) -> bool:
+    """Return whether this member has waited long enough for a leader, and may try to become one."""
     if state.leader and Leadership(state.term, state.leader) in state.released:
         return True
     return state.now >= listens_until(rules, state)
 
 
 def listens_until(rules: Rules, state: State) -> Millis:
-    """A member that has just started need not listen for long once all others have said that nobody
-    ever led; or that they know no newer list than the one by which it holds the pool; or once the
-    lock has no holder, and none of them leads (the lock may be an older copy).
+    """Return until when this member waits for a leader before it tries to become the leader.
+
+    A member that has heard of no leader since its start may stop waiting early in three cases:
+
+    1. All peers have said that they never knew a leader.
+    2. A pause or disable keeps the scheduler on this member, and all peers have answered without
+       ending it.
+    3. All peers have answered, and nobody has the lock. The lock alone is not enough, because it
+       may be an older copy.
     """
     heard_of_one = state.term != NO_TERM or state.leader is not None or state.told_at > LONG_AGO
     if heard_of_one or not state.peers:
@@ -650,13 +724,16 @@ def listens_until(rules: Rules, state: State) -> Millis:
 
 
 def ask_for_place(rules: Rules, state: Draft) -> None:
-    """The primary asks the leader for a handover; it never starts beside the leader."""
+    """If this member is the primary and is ready, ask the present leader to hand over to it.
+
+    The request is repeated once in a lease. The primary never starts a scheduler beside the leader.
+    """
     if rules.primary != rules.me or unready_because(state) or not could_lead(rules, state):
         state.ask_at = state.spares = None
         return
     assert state.leader is not None
     if state.spares == state.leader:
-        return  # Primary since a reload, which never moves the leadership.
+        return  # We became the primary by a reload, and a reload never moves the leadership.
     state.spares = None
     if state.ask_at is None:
         state.ask_at = Millis(state.now + rules.preempt_delay_ms)
@@ -666,16 +743,17 @@ def ask_for_place(rules: Rules, state: Draft) -> None:
 
 
 def could_lead(rules: Rules, state: State) -> bool:
-    """Whether only the living leader prevents this member from leading."""
+    """Return whether this member could take over now if the present leader handed over."""
     if unfit_because(rules, state) or is_drained(state) or state.ending:
         return False
     if state.durable < state.promise_serial:
-        return False  # The disk may hang: then it could not even vote for itself.
+        return False  # The disk may hang, and then this member could not even vote for itself.
     stopped = state.controllee.state is ControlleeState.STOPPED
     return stopped and state.now >= state.embargo_until and start_gate.is_current(rules, state)
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
+    """Act on the timeouts of a leader: restarts, health probes and the next heartbeat."""
     if state.record.hold_expired:
         hold.end_expired(state)
     resign.resign_if_deserted(rules, state)
@@ -687,7 +765,7 @@ def tick_leader(rules: Rules, state: Draft) -> None:
 
 
 def wake_at(own: Rules, state: State) -> Millis:
-    """When the next Tick is due; a time in the past means at once."""
+    """Return when the runtime must send the next Tick. A time in the past means at once."""
     rules = pool_config.rules_in_force(own, state)
     if state.quit_serial:
         return NEVER
@@ -703,6 +781,7 @@ def wake_at(own: Rules, state: State) -> Millis:
 
 
 def role_instants(rules: Rules, state: State) -> list[Millis]:
+    """Return the times at which the timeouts of the member's present role are due."""
     match state.role:
         case Role.PRE:
             return [state.report_due]
@@ -720,6 +799,7 @@ def role_instants(rules: Rules, state: State) -> list[Millis]:
 
 
 def passive_instants(rules: Rules, state: State) -> list[Millis]:
+    """Return the times at which a standby must check on its leader, or become a candidate."""
     if rules.never_leads:
         return []
     probe = candidate.probe_due(rules, state)
@@ -733,15 +813,19 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
 
 # --- Reload: a change of the configuration while the member runs ---
 #
-# 1. A reload never moves the leadership and never touches the scheduler.
-# 2. Values sent or set before keep their meaning: the lease in an Alive or a VoteRequest, a
-#    deadline, a cooldown. Later values follow the new rules.
-# 3. The identity never changes: another pool, member list, arbitration or scheduler is refused.
-# 4. A hook or probe that runs ends under the old rules; the next one follows the new rules.
+# 1. A reload never moves the leadership, and never touches the scheduler.
+# 2. A value that was sent or set before the reload keeps its meaning. Examples are the lease in an
+#    Alive or a VoteRequest, a deadline, and a cooldown. Later values follow the new rules.
+# 3. The identity never changes. A reload with another pool, member list, mode or scheduler is
+#    refused.
+# 4. A hook or probe that is running ends under the old rules. The next one follows the new rules.
 
 
 def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
-    """Apply a reload. `rules` are the old ones; all later steps use the new ones."""
+    """Log a reload of the configuration, and adapt hooks, probes and heartbeats to the new rules.
+
+    `rules` are the old rules. All later steps use `reloaded.rules`.
+    """
     new = reloaded.rules
     assert (new.me, new.identity) == (rules.me, rules.identity)
     if reloaded.unchanged:
@@ -754,5 +838,5 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
     pool_config.keep_current_leader(rules, new, state)
     actions.hooks_reloaded(rules, new, state)
     actions.check_reloaded(rules, new, state)
-    if state.leading:  # Tell the new lease at once. A narrower margin counts from its acks on.
+    if state.leading:  # Announce the new lease at once. A narrower margin applies from its acks on.
         leader.say_alive(new, state)

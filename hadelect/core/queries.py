@@ -1,7 +1,8 @@
-"""Questions that a member answers from its state; nothing here changes the state.
+"""This module answers questions about a member's state. Nothing here changes the state.
 
-Which terms does it believe, which peers are incompatible, how old are the copies of the state?
-Then: which peers does it reach, which are fit, which is next, and why does this member wait?
+The sections say which terms the member believes, which peers are incompatible, whether its mode is
+confirmed, and how old the copies of the state are. The last section says which peers the member
+reaches, which head node should lead next, and why this member does not become a candidate.
 """
 
 from collections.abc import Iterator
@@ -47,22 +48,24 @@ from hadelect.core.vocabulary import (
 
 # --- Which terms a member believes: a wrong number must not use up all terms ---
 #
-# 1. Proven terms always count: those in our own record, of the leadership that we lead or
-#    follow, and of the state on our disk. A leader is also believed about its own term.
-# 2. Terms that others claim to know count only within TERM_LEAP of the proven ones. No working
-#    member is so far behind, so a wrong number changes nothing, however often it is sent.
-# 3. We report only what we know ourselves, not what others claim to know.
-# 4. Disbelief weakens no promise: a record is always believed. A member that lost its record
-#    does not learn a term from a peer that it does not believe (`has_learned`).
+# 1. A member always believes its proven terms. These are the terms in its own record, the term that
+#    it leads or follows, and the term of its copy. A leader is also believed about its own term.
+# 2. A term that a peer only claims to know is believed up to TERM_LEAP above the proven terms. No
+#    working member is that far behind. So a wrong number changes nothing, however often it is sent.
+# 3. A member reports only the terms that it knows itself, and not those that peers claim to know.
+# 4. Disbelief weakens no promise, because the record is always believed. A member that has lost its
+#    record learns no term from a peer that it does not believe (`has_learned`).
 
-QUIET_MS = Millis(10_000)  # Minimum time between two log lines about one peer's wrong terms.
+# Two log lines about the wrong terms of one peer are at least QUIET_MS apart.
+QUIET_MS = Millis(10_000)
 
 
 def proven_term(state: State) -> Term:
-    """The highest term that this member voted for, followed, led or has state of.
+    """Return the highest term that this member has voted for, followed, led, or finds on its disk.
 
-    The state names the term under which it was written. If only the record is lost, a new leader
-    must still get a higher term; otherwise its writes would look older than they are.
+    The terms on disk include that of its copy of the state. So even if the record is lost, the
+    member's next leadership gets a higher term than the copy. Otherwise new versions would look
+    older than the copy.
     """
     record, mine = state.record, state.replica
     written = mine.version.term if mine and mine.version else NO_TERM
@@ -71,36 +74,40 @@ def proven_term(state: State) -> Term:
 
 
 def led_term(state: State) -> Term:
-    """The highest term that anybody led, as far as we know ourselves."""
+    """Return the highest term that any member has led, according to our own record and leader."""
     return max(state.record.led, state.term)
 
 
 def last_led(state: State) -> Term:
-    """Return the highest term that anybody led, according to us and every peer that we heard."""
+    """Return the highest term that any member has led, according to us and to our peers."""
     terms = [peer.peer_state.led for peer in state.peers if peer.peer_state]
     return max(led_term(state), *(term for term in terms if credible(state, term)), NO_TERM)
 
 
 def credible(state: State, term: Term) -> bool:
-    """Whether a peer can really know this term."""
+    """Return whether a term that a peer reports is plausible: at most TERM_LEAP above our own."""
     return term <= proven_term(state) + TERM_LEAP
 
 
 def highest_credible_term(state: State, *terms: Term) -> Term:
-    """The highest of our proven term and those of `terms` that are credible."""
+    """Return the highest of our own terms and of `terms`, ignoring implausibly high ones."""
     proven = proven_term(state)
     return Term(max(proven, *(term for term in terms if term <= proven + TERM_LEAP), NO_TERM))
 
 
 def known_term(state: State) -> Term:
-    """The term that we report: the highest proven, or named by leaders or holders of state."""
+    """Return the highest term that this member knows of, as it reports that term to its peers.
+
+    This includes plausible terms from leaders, candidates, the state mark and the replication
+    daemon.
+    """
     named = [entry.leadership.term for entry in state.known]
     marked = state.record.mark.term if state.record.mark else NO_TERM
     return highest_credible_term(state, *named, marked, term_known_to(state.replica))
 
 
 def term_known_to(copy: Replica | None) -> Term:
-    """The highest term that our replication daemon reports."""
+    """Return the highest term that the replication daemon knows of, or NO_TERM for none."""
     if copy is None:
         return NO_TERM
     return max(copy.known.term if copy.known else NO_TERM, copy.forgotten_term)
@@ -109,7 +116,11 @@ def term_known_to(copy: Replica | None) -> Term:
 def with_term_warning(
     state: State, view: PeerView, peer_state: PeerState
 ) -> tuple[PeerView, tuple[Emit, ...]]:
-    """Log a peer's impossible term: the same one once, others at most every QUIET_MS."""
+    """Return the peer's view, and a log warning if the peer reports an implausibly high term.
+
+    The returned view remembers the warning. So the same term is logged once, and other terms at
+    most once in QUIET_MS.
+    """
     if credible(state, peer_state.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
         return view, ()
     event = logged(Kind.TERM_NOT_BELIEVED, peer=view.name, term=peer_state.known_term)
@@ -119,27 +130,38 @@ def with_term_warning(
     return replace(view, logged_refusal=words, logged_refusal_at=state.now), (warning,)
 
 
-# --- Misfits: peers that are alive but incompatible ---
+# --- Incompatible peers: they are alive, but their settings differ from ours ---
 #
-# We exchange only Hellos with a misfit. It could run a scheduler beside ours, and no vote or Alive
-# would show that. So:
-# 1. Mode none: nobody stands or votes while a misfit leads or could be elected without us. Misfits
-#    in mode none need only each other; those in mode majority need a majority of the list.
-# 2. Modes majority and lock: nobody stands or votes while a misfit leads, or one in another mode
-#    stands. Others in our mode need voters that are bound by a promise to us.
-# 3. Of two leaders that are misfits to each other, one yields when they meet (`yields_to`).
-# A Hello is at most `retry_refused_ms` old: less than the promise of any new voter lasts.
+# With an incompatible peer (a "misfit" in some names), we exchange only Hellos. Such a peer could
+# run a scheduler beside ours, and no vote or Alive would show that. So these rules apply:
+#
+# 1. In mode none, no member becomes a candidate or votes while an incompatible peer leads, or could
+#    be elected without us. Such peers in mode none need only each other for that. Such peers in
+#    mode majority need a majority of the list.
+# 2. In modes majority and lock, no member becomes a candidate or votes while an incompatible peer
+#    leads, or while one in another mode is a candidate. A candidate in our own mode is no danger,
+#    because it needs voters that are bound by a promise to us.
+# 3. When two leaders that are incompatible meet, one of them yields (`yields_to`).
+#
+# A Hello is at most `retry_refused_ms` old, which is shorter than the promise of any new voter.
 
 
 def role_to_tell(state: State) -> Role:
-    """The role in our Hello: a member whose process tree still lives counts as a candidate."""
+    """Return the role that this member announces in its Hello.
+
+    A former leader whose scheduler is not yet dead announces ELECTION, so that incompatible peers
+    do not take it for harmless.
+    """
     if state.role is Role.LEADER or state.controllee.state is ControlleeState.STOPPED:
         return state.role
     return Role.ELECTION
 
 
 def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
-    """The misfits because of which nobody may be elected here. Who holds the pool needs nobody."""
+    """Return the incompatible peers that might run a scheduler, and so forbid an election here.
+
+    The result is empty if this member leads without votes because of a pause or disable.
+    """
     if rules.elects_itself:
         return ()
     stands_ms = rules.refused_ms + rules.lease_ms
@@ -152,7 +174,7 @@ def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
 
 
 def incompatibility_in_words(rules: Rules, state: State) -> str:
-    """Why misfits forbid an election here; empty = they do not."""
+    """Return why an incompatible or unlisted peer forbids an election here, or "" if none does."""
     for peer in blocking_misfits(rules, state):
         return f"{peer.name} might lead beside us: {peer.refused_because}"
     for peer in state.peers:
@@ -162,9 +184,9 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 
 
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
-    """Whether this misfit could have a scheduler, or get one without us and without others."""
+    """Return whether the incompatible peer with this Hello might lead, now or soon."""
     if misfit is None or misfit.identity == rules.identity:
-        # A name used twice, or another protocol: its role is unknown.
+        # The peer uses a name twice, or speaks another protocol. So its role is unknown.
         return not rules.counts_votes
     if rules.counts_votes and misfit.identity.arbitration is rules.identity.arbitration:
         return misfit.role is Role.LEADER
@@ -174,7 +196,7 @@ def might_lead(rules: Rules, misfit: Hello | None) -> bool:
 
 
 def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
-    """The misfits that said a moment ago that they lead."""
+    """Return the names of the incompatible peers that have said a moment ago that they lead."""
     return [
         peer.name
         for peer in state.peers
@@ -183,15 +205,17 @@ def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
 
 
 def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
-    """Of a misfit that is still there."""
+    """Return the last Hello of an incompatible peer that has called recently, or else None."""
     is_there = peer.refused_because and now - peer.refused_at < rules.lease_ms + CALL_MS
     return peer.misfit if is_there else None
 
 
 def clone_refusal(rules: Rules, state: State) -> str:
-    """Why a member that needs no votes must run nothing: it may be a clone. Empty = it may.
+    """Return why this member must run no scheduler because it may be a clone of another, or "".
 
-    This lasts a while after the refusals end: the other one of its name may not know yet.
+    This concerns only a member that would need no votes, because then no voter can choose between
+    two daemons with one name. The reason lasts for a while after the peers' last refusal, since the
+    other daemon may not know of the conflict yet.
     """
     if state.may_be_clone:
         return (
@@ -206,15 +230,16 @@ def clone_refusal(rules: Rules, state: State) -> str:
 
 
 def is_calling(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether a second machine still calls under this peer's name."""
+    """Return whether a second machine has recently tried to connect under this peer's name."""
     return peer.twin is not None and now - peer.twin.at < rules.lease_ms + CALL_MS
 
 
 def unverified_peer(rules: Rules, state: State) -> str:
-    """Return why a new member must not take a peer's silence for its death, or "" if it may.
+    """Return why a new member must not lead while a peer fails the TLS handshake, or "" if it may.
 
-    Only mode none leads because of silence. A member that has ever been part of the pool goes on:
-    otherwise one wrong certificate would prevent every failover.
+    This concerns only mode none, in which a member leads because its peers are silent. A member
+    that has ever been part of the pool is not held back. Otherwise one wrong certificate would
+    prevent every failover.
     """
     if rules.counts_votes or state.record.config is not None or led_term(state) != NO_TERM:
         return ""
@@ -226,11 +251,15 @@ def unverified_peer(rules: Rules, state: State) -> str:
     return ""
 
 
+# When leaders of two modes meet, the one whose mode comes first here stays.
 STAYS_FIRST = (Arbitration.MAJORITY, Arbitration.LOCK, Arbitration.NONE)
 
 
 def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
-    """Whether this leader yields to a misfit that leads. The misfit gets the opposite answer."""
+    """Return whether this leader must step down for an incompatible peer that leads, too.
+
+    The same function gives the opposite answer on that peer, so that one of the two stays.
+    """
     ours = rules.identity
     if rules.counts_votes and theirs.pool != ours.pool and rules.me not in theirs.voters:
         return False  # That machine has moved to another pool.
@@ -240,9 +269,10 @@ def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
 
 
 def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
-    """Whether a misfit that leads beside us may go on, because it is senior. Both sides must get
-    the same answer: if our lists disagree, the smaller name is senior; if they spell the names
-    differently, the member with the smaller list.
+    """Return whether an incompatible leader has a higher priority than we have, and so may go on.
+
+    Both sides must get the same answer. If the two lists order us differently, the smaller name
+    wins. If the other list spells both names differently, the member with the smaller list wins.
     """
     if sender not in theirs.members and rules.me not in theirs.members:
         return theirs.members < rules.identity.members
@@ -253,15 +283,16 @@ def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
     return here
 
 
-# --- Whether the mode of this member's file is the pool's (mode.py) ---
+# --- Whether the pool has confirmed the mode in this member's file (membership/mode.py) ---
 
 
 def mode_is_confirmed(rules: Rules, state: State) -> bool:
+    """Return whether the record has the same mode as this member's file, or has no mode yet."""
     return state.record.mode in ("", rules.identity.arbitration.value)
 
 
 def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
-    """The voters that have not confirmed our mode."""
+    """Return the peers that must still confirm the new mode in our file before we may use it."""
     others = [peer for peer in state.peers if peer.name in rules.voters]
     missing = [peer for peer in others if not confirms_mode(rules, peer, state.now)]
     if not rules.counts_votes and 2 * len(missing) < len(rules.voters):
@@ -270,14 +301,21 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
 
 
 def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """In PRE, a scheduler of the old mode may be left there."""
+    """Return whether we reach this peer, and it reports that it has no other mode on its disk.
+
+    A peer in the role PRE confirms nothing, because a scheduler of the old mode may be left there.
+    """
     peer_state = peer.peer_state
     ready = peer_state is not None and peer_state.role is not Role.PRE and not peer_state.other_mode
     return ready and reaches(rules, peer, now)
 
 
 def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
-    """Whether a misfit does not lead, and would need a majority of our voters for that."""
+    """Return whether an incompatible peer cannot lead without a majority of our voters.
+
+    That is so if the peer is in mode majority, has our agreed configuration, and is neither the
+    leader nor starting.
+    """
     hello = last_hello(rules, peer, state.now)
     if hello is None or hello.role in (Role.PRE, Role.LEADER):
         return False
@@ -286,7 +324,7 @@ def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
 
 
 def mode_trouble(rules: Rules, state: State) -> str:
-    """Why this member neither leads nor votes in the mode of its file; empty = it may."""
+    """Return why this member may neither lead nor vote after a change of its mode, or ""."""
     if mode_is_confirmed(rules, state):
         return ""
     missing = mode_waits_for(rules, state)
@@ -301,8 +339,8 @@ def mode_trouble(rules: Rules, state: State) -> str:
 
 # --- How old the copies of the state are now ---
 #
-# While another member leads and writes, a copy grows older than its replication daemon
-# reported. The leader's own copy, and any copy while nobody leads, is as old as reported.
+# While another member leads and writes, a copy grows older than its replication daemon has
+# reported. The leader's own copy is as old as reported, and so is every copy while nobody leads.
 #
 # A lag of 0 says that the copy equals the leader's files. The replication daemon reports at once
 # when that ends, so 0 stays 0 as long as such a report would reach us.
@@ -313,24 +351,33 @@ UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknow
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:
-    """Our own copy, with its present age."""
+    """Return the report about our own copy of the state, with the lag as it is at `now`.
+
+    Return None if this member replicates nothing.
+    """
     leads = state.role is Role.LEADER
-    fresh = state.replica is not None and not state.replica.problem  # A silent daemon is a problem.
+    # A daemon that is silent also sets `problem`.
+    fresh = state.replica is not None and not state.replica.problem
     return with_current_lag(state, state.replica, now - state.replica_at, leads=leads, fresh=fresh)
 
 
 def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
-    """A peer's copy, with its present age."""
+    """Return a peer's report about its copy of the state, with the lag as it is at `now`.
+
+    Return None if the peer has reported no copy.
+    """
     leads = state.leader == peer.name
     since = now - peer.copy_reported_at
     lease_ms = peer.peer_state.longest_lease_ms if peer.peer_state and not peer.gone else 0
-    fresh = 2 * since < lease_ms  # It reports at least four times in a lease.
+    fresh = 2 * since < lease_ms  # The peer reports several times in a lease.
     return with_current_lag(state, reported_copy(peer), since, leads=leads, fresh=fresh)
 
 
 def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
-    """Omit unreachable replication daemons of members that we do not reach at all: every member
-    sees that by itself. So a heartbeat stays short, however many machines are off.
+    """Return the report about our copy as we send it to peers, with a shorter `unreachable` list.
+
+    The list omits the members whose HAD we do not reach either, because every peer sees by itself
+    that these are away. So a heartbeat stays short, however many machines are off.
     """
     if replica is None or not replica.unreachable:
         return replica
@@ -345,26 +392,36 @@ def reported_copy(peer: PeerView) -> Replica | None:
 def with_current_lag(
     state: State, copy: Replica | None, since: int, *, leads: bool, fresh: bool
 ) -> Replica | None:
+    """Return the report about a copy, with the report's age (`since`, in ms) added to its lag.
+
+    The lag does not grow if the copy's owner `leads`, if nobody leads, or if a `fresh` report says
+    that the lag is 0.
+    """
     if copy is None or leads or state.leader is None or (fresh and not copy.lag_ms):
         return copy
     return replace(copy, lag_ms=Millis(copy.lag_ms + max(0, since)))
 
 
 def lag_in_words(lag_seconds: float, length: str = "") -> str:
-    """`3.1 s behind`, or `lag unknown`. `length`: the same time in other units."""
+    """Return a lag as text, such as `3.1 s behind` or `lag unknown`.
+
+    If `length` is given, it replaces the `3.1 s`, so that the caller can use other units.
+    """
     if lag_seconds >= UNKNOWN_LAG_SECONDS:
         return "lag unknown"
     return f"{length or f'{lag_seconds:.1f} s'} behind"
 
 
-# --- Which peers a member reaches, which are fit, which is next, why the member waits ---
+# --- Which peers a member reaches, which are fit, which is next, and why the member waits ---
 #
-# Every question has one answer, given in one place.
+# Every question has one answer, which is given in one place.
 
 
 def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Whether we had a message from this peer within one lease: the longer one of ours and its own,
-    because a peer sends as often as its own lease requires.
+    """Return whether this peer is compatible, has not left, and was heard within one lease.
+
+    The longer of our lease and the peer's lease applies, because a peer sends only as often as its
+    own lease requires.
     """
     theirs = peer.peer_state.longest_lease_ms if peer.peer_state else 0
     silence = now - peer.heard_at
@@ -372,28 +429,37 @@ def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
 
 
 def reached(rules: Rules, state: State, now: Millis) -> tuple[Name, ...]:
+    """Return the names of the compatible peers that we have heard within one lease."""
     return tuple([peer.name for peer in state.peers if reaches(rules, peer, now)])
 
 
 def leader_lives(state: State, now: Millis) -> bool:
-    """Whether this member follows a leader, still waits for it, and knows no proof of its end."""
+    """Return whether this member still takes its leader for alive.
+
+    That is so if it has a leader, its wait for that leader is not over, and nothing has proven the
+    end of the leadership.
+    """
     if state.leader is None or now >= state.patience_until:
         return False
     return not is_proven_over(state, state.term, state.leader)
 
 
 def may_still_run_ms(state: State, lost: tuple[Name, ...]) -> int:
-    """For how long one of these members may go on leading, since its last sign of life."""
+    """Return for how long one of the `lost` members could still be running a scheduler.
+
+    That is the longest possible lease, counted from their last sign of life or from our own start.
+    """
     signs = [max(peer.heard_at, peer.refused_at) for peer in state.peers if peer.name in lost]
     return max(0, max(state.started_at, *signs) + promise_length(LONGEST_LEASE_MS) - state.now)
 
 
 def is_proven_over(state: State, term: Term, leader: Name) -> bool:
-    """Whether that leadership is proven over."""
+    """Return whether we have proof that the scheduler of that leadership is dead."""
     return bool(state.released) and Leadership(term, leader) in state.released
 
 
 def active_promise(state: State, now: Millis) -> Promise | None:
+    """Return our promise to support only one leader, or None if none binds us at `now`."""
     promise = state.promise
     if promise is None or now >= promise.until:
         return None
@@ -401,8 +467,11 @@ def active_promise(state: State, now: Millis) -> Promise | None:
 
 
 def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
-    """The lowest own term above all that this member knows, or believes of the peers that it
-    reaches. Without a record, it counts every peer that it ever learned from.
+    """Return the term in which this member would ask for votes now.
+
+    That is its lowest own term above all that it knows, and above all plausible terms of the peers
+    that it reaches. A member without a record also considers the peers that it does not reach any
+    more.
     """
     terms = (
         peer.peer_state.known_term
@@ -415,31 +484,41 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
 
 
 def is_vote_embargoed(rules: Rules, state: State, now: Millis) -> bool:
-    """Whether neither its vote nor its ack counts."""
+    """Return whether this member's votes and its answers to heartbeats must not count at `now`.
+
+    That is so while it may have forgotten a promise to a leader, and while its mode is not
+    confirmed.
+    """
     return now < state.embargo_until or not mode_is_confirmed(rules, state)
 
 
 def is_idle(state: State) -> bool:
-    """Whether a leader runs nothing and is not about to: its scheduler has ended in a pause."""
+    """Return whether this member leads, but runs no scheduler and plans no start.
+
+    That happens when the scheduler has exited during a pause, or when an operator has stopped it.
+    """
     if state.leading is None or state.restart_at is not None or state.gate.run is not None:
         return False
     return state.controllee.state is ControlleeState.STOPPED
 
 
 def why_stopped(state: State) -> str:
-    """Why a leader that runs nothing is not ready to start, such as an unfinished restore."""
+    """Return why a leader whose scheduler is stopped is not ready to start it, or "".
+
+    An example is a restore of the state that is not finished.
+    """
     return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
 
 
 def unfit_because(rules: Rules, state: State) -> str:
-    """Why this member should not lead; empty = it is fit."""
+    """Return why this member is unfit to lead, or "" if it is fit."""
     return (
         barred_because(rules, state) or cooling_because(rules, state) or waits_because(rules, state)
     )
 
 
 def barred_because(rules: Rules, state: State) -> str:
-    """Return why this member cannot lead until somebody changes something, or ""."""
+    """Return why this member cannot lead until somebody changes something, or else ""."""
     if other_mode := mode_trouble(rules, state):
         return other_mode
     if rules.witness:
@@ -483,7 +562,8 @@ def waits_because(rules: Rules, state: State) -> str:
 def declines(rules: Rules, state: State) -> bool:
     """Return whether a planned move to this member cannot succeed, however long the leader waits.
 
-    A standby whose daemon is only being restarted is worth waiting for.
+    The answer is False for a standby whose daemon is only being restarted, because that standby is
+    worth waiting for.
     """
     if state.ending and state.leading is not None:
         return True
@@ -495,11 +575,12 @@ def declines(rules: Rules, state: State) -> bool:
 
 
 def is_drained(state: State) -> bool:
+    """Return whether this member is drained, or is still deciding about an order to drain."""
     return state.record.drained or state.draining is not None
 
 
 def lock_trouble(rules: Rules, state: State) -> str:
-    """Why this member could not take the lock now; empty = it could."""
+    """Return why this member could not take the lock of mode lock now, or "" if it could."""
     lock = state.peer(LOCK)
     if not reaches(rules, lock, state.now):
         return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
@@ -515,32 +596,39 @@ def lock_trouble(rules: Rules, state: State) -> str:
 
 
 def lacks_state(rules: Rules, state: State) -> str:
-    """Mode lock: a holder needs no lock, but the scheduler's state must be mounted."""
+    """Return why the shared state is missing here in a pause or disable of mode lock, or "".
+
+    The member that keeps the scheduler then needs no lock. So it must check separately that the
+    shared state is mounted.
+    """
     return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
 
 
 def lock_of_leader(rules: Rules, state: State) -> str:
-    """Which lock the leader uses, as far as this member knows."""
+    """Return the id of the lock that the leader uses, or "" if this member does not know it."""
     source = LOCK if state.leader == rules.me else state.leader
     return next((p.peer_state.lock for p in state.peers if p.name == source and p.peer_state), "")
 
 
 def drained(why: str) -> Reason:
-    """`why` is empty where a member of the first release was drained."""
+    """Return the Reason that says that a member does not lead because it is drained.
+
+    `why` is the operator's text. It is empty if the member was drained under the first release.
+    """
     return hindrance(Topic.DRAINED, because=why or "an operator asked")
 
 
 def obstacle(rules: Rules, state: State, now: Millis) -> str:
-    """The gravest reason why this member does not stand for leader now; empty = it may."""
+    """Return the gravest reason why this member may not become a candidate now, or "" if it may."""
     first = next(obstacles(rules, state, now), None)
     return because(first) if first else ""
 
 
 def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """All reasons why this member does not stand for leader now, the gravest first."""
+    """Yield all reasons why this member may not become a candidate now, the gravest first."""
     unfit = unfit_because(rules, state)
     if state.fitness.until is not None and best_successor(rules, state, now) is None:
-        # A cooldown ends when no other member could lead.
+        # A cooldown does not hold this member back if no other member could lead.
         unfit = barred_because(rules, state) or waits_because(rules, state)
     if unfit:
         yield hindrance(Topic.UNFIT, because=unfit, **cooldown_left(state, now))
@@ -569,24 +657,28 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def cooldown_left(state: State, now: Millis) -> dict[str, float]:
-    """How long an unfit member stays away, if time alone makes it fit again."""
+    """Return the rest of this member's cooldown as {"left_seconds": …}, or {} if it is in none."""
     until = state.fitness.until
     return {} if until is None else {"left_seconds": seconds(until - now)}
 
 
 def seconds(length_ms: int) -> float:
+    """Return a length in milliseconds as seconds. A negative length gives 0."""
     return max(0, length_ms) / 1000
 
 
 def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
-    """The peers not heard since the start; empty = it does not matter.
+    """Return the peers that a member which has just started must still hear before it leads, or "".
 
-    Mode none asks all peers that it reaches. In the first lease after a start, or after it was not
-    scheduled for a lease or longer, it does not know them yet.
+    The names are joined by commas.
 
-    Modes majority and lock: a holder needs no votes, but its hold may have ended while its machine
-    was off. So after a boot it asks first. Paused, it needs a majority. Disabled, it waits for all,
-    as long as a member without memory would.
+    In mode none, a candidate asks all peers that it reaches. It does not know these peers yet in
+    the first lease after its start, or after a stall of a lease or longer.
+
+    In modes majority and lock, this concerns only a member that leads without votes because of a
+    pause or disable. The pause or disable may have ended while the machine was off, so after a boot
+    the member asks first. In a pause it needs answers from a majority. In a disable it waits for
+    all, but at most as long as a member without a record would wait.
     """
     if rules.counts_votes:
         if not (rules.elects_itself and state.record.started_without_record):
@@ -603,36 +695,46 @@ def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
 
 
 def asks_until(rules: Rules, state: State) -> Millis:
+    """Return until when a member that has just started waits for its peers' first answers."""
     length = promise_length(LONGEST_LEASE_MS) if rules.counts_votes else longest_lease(rules, state)
     return Millis(state.started_at + length)
 
 
 def was_stalled(rules: Rules, state: State, now: Millis) -> bool:
-    """Whether this member was not scheduled for a lease: the Tick that reports it comes later."""
+    """Return whether this process has just gone a whole lease without being scheduled.
+
+    The Tick that reports such a stall may come only after other events, so this function checks how
+    overdue our Report is.
+    """
     return state.role is not Role.LEADER and now - state.report_due >= rules.lease_ms
 
 
 def longest_lease(rules: Rules, state: State) -> Millis:
-    """How long a leader that we do not hear may go on, as far as we know. Leases differ while a new
-    one is rolled out.
+    """Return the longest lease that any leader may be relying on, as far as this member knows.
+
+    This can be longer than the lease in `rules` while a new lease is being introduced.
     """
-    leading = state.leading  # A leader's earlier promises are over.
+    leading = state.leading  # A leader's own earlier promises are over.
     own = leading.longest_ms if leading else state.record.longest_lease_ms
-    claimed = state.candidacy.lease_ms if state.candidacy else 0  # Votes for it may be on the way.
+    # Votes for the lease that we have asked for may be on their way.
+    claimed = state.candidacy.lease_ms if state.candidacy else 0
     return Millis(max(rules.lease_ms, own, claimed))
 
 
 def has_learned(rules: Rules, state: State, now: Millis) -> bool:
-    """Whether a member that lost its record knows enough other members' terms to vote.
+    """Return whether this member knows enough about past terms to vote.
 
-    Mode majority: those of a majority of the others. If none of these ever knew a leadership, a
-    majority including this member is enough, so that a new pool can start with a member down.
+    A member with a record always does. In mode none, a member without a record needs a report from
+    each peer that it reaches. In mode majority, it needs reports from a majority of the other
+    members. If none of the peers that reported ever knew a leader, a majority including this member
+    is enough. So a new pool can start while one member is down.
     """
     if not state.started_without_record:
         return True
     if not rules.counts_votes:
         return all(peer.peer_state for peer in state.peers if reaches(rules, peer, now))
-    voters = [peer for peer in state.peers if peer.name in rules.voters]  # Its file may name more.
+    # `state.peers` may include more names from our own file.
+    voters = [peer for peer in state.peers if peer.name in rules.voters]
     informed = [p for p in voters if p.peer_state and credible(state, p.peer_state.known_term)]
     if len(informed) >= len(voters) // 2 + 1:
         return True
@@ -643,7 +745,11 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
 
 
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Whether a peer could lead: reached, fit, not drained or starting, and hears enough others."""
+    """Return whether this peer could become the leader now.
+
+    The peer must be a head node that we reach, that is fit, and that is neither drained nor
+    starting. It must hear enough voters. During a pause or disable, no peer could.
+    """
     peer_state = peer.peer_state
     if peer_state is None or not reaches(rules, peer, now) or rules.hold:
         return False
@@ -653,13 +759,16 @@ def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
 
 
 def fit_members(rules: Rules, state: State, now: Millis) -> int:
-    """How many members could lead now, this one included."""
+    """Return how many head nodes could lead now, including this member."""
     ours = not unfit_because(rules, state) and not state.record.drained
     return ours + sum(is_candidate_peer(rules, peer, now) for peer in state.peers)
 
 
 def failures_left(rules: Rules, state: State, now: Millis) -> int:
-    """How many more members may fail before nobody can lead. Mute voters do not count."""
+    """Return how many more members may fail while the pool can still have a leader.
+
+    A member that may not vote yet is not counted as a voter.
+    """
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
         waiting = [p.name for p in state.peers if p.peer_state and p.peer_state.vote_embargoed]
@@ -670,14 +779,16 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
 
 
 def electors_heard(rules: Rules, state: State, now: Millis) -> int:
-    """How many of those whose votes count this member hears; itself, too, if its vote counts."""
+    """Return how many voters this member reaches, including itself if its own vote counts."""
     there = {rules.me, *reached(rules, state, now)}
     return sum([name in there for name in rules.electorates[0]])
 
 
 def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
-    """Whether a member hears enough others to be elected. Under embargo it is just started and has
-    not yet said which peers it hears, so it counts.
+    """Return whether the member `name` reports that it hears enough voters to be elected.
+
+    A member that may not vote yet gets the benefit of the doubt. It has just started, and has not
+    yet said which peers it hears.
     """
     if not rules.counts_votes or peer_state.vote_embargoed:
         return True
@@ -685,12 +796,15 @@ def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
 
 
 def leads(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Whether we reach this peer and it says that it leads."""
+    """Return whether we reach this peer and the peer says that it leads."""
     says = peer.peer_state is not None and peer.peer_state.role is Role.LEADER
     return says and reaches(rules, peer, now)
 
 
-Turn = tuple[bool, bool, int]  # Who stands first: the lower.
+# A Turn orders the head nodes: the one with the lowest Turn becomes a candidate first. Its parts
+# are whether the head node is unable to serve, whether it is not ready, and its position in
+# HAD_LIST.
+Turn = tuple[bool, bool, int]
 
 
 def unready_because(state: State) -> str:
@@ -703,13 +817,16 @@ def unready_because(state: State) -> str:
 
 
 def own_turn(rules: Rules, state: State) -> Turn:
-    """Ready members come first, and those that cannot take the address or the state come last.
-    Among equals, HAD_LIST decides.
+    """Return the sort key that decides how early this member becomes a candidate: lowest first.
+
+    Ready head nodes come first. Those that cannot take the service address or the state come last.
+    Among equals, the order of HAD_LIST decides.
     """
     return (state.fitness.is_unable, bool(unready_because(state)), rules.position(rules.me))
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
+    """Return the sort key that decides how early this peer becomes a candidate: lowest first."""
     says, position = peer.peer_state, rules.position(peer.name)
     if says is None:
         return (False, False, position)
@@ -717,7 +834,10 @@ def turn_of(rules: Rules, peer: PeerView) -> Turn:
 
 
 def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) -> int:
-    """How many survivors that could lead stand before us; 0 = it is our turn."""
+    """Return how many head nodes could lead and should become a candidate before this member.
+
+    `gone` is the old leader, which is not counted. The result 0 means that it is our turn.
+    """
     mine = own_turn(rules, state)
     return sum(
         turn_of(rules, peer) < mine and peer.name != gone
@@ -727,8 +847,10 @@ def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) ->
 
 
 def waits_for_embargoed_senior(rules: Rules, state: State, now: Millis) -> bool:
-    """Whether to wait for a senior under a vote embargo, for a lease at most. So the first entry
-    leads a new pool, even if it started a moment after the others.
+    """Return whether to wait for a head node of higher priority that may not vote or lead yet.
+
+    The wait lasts one lease at most. So the first entry of HAD_LIST leads a new pool, even if it
+    has started a moment after the others.
     """
     mine = rules.position(rules.me)
     return now < state.patience_until + longest_lease(rules, state) and any(
@@ -740,21 +862,22 @@ def waits_for_embargoed_senior(rules: Rules, state: State, now: Millis) -> bool:
 
 
 def candidates(rules: Rules, state: State, now: Millis) -> Iterator[PeerView]:
-    """The peers that could lead."""
+    """Return the peers that could become the leader now."""
     return (peer for peer in state.peers if is_candidate_peer(rules, peer, now))
 
 
 def best_successor(rules: Rules, state: State, now: Millis) -> Name | None:
-    """The peer that could lead and stands first."""
+    """Return the other head node that should lead next, or None if no peer could lead."""
     able = candidates(rules, state, now)
     first = min(able, key=lambda peer: turn_of(rules, peer), default=None)
     return first.name if first else None
 
 
 def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
-    """Whether `one` stays when two leaders meet: the higher priority does.
+    """Return whether `one` stays when the two leaders meet. The higher priority stays.
 
-    Equal priorities are a configuration error: then the higher term stays, then the smaller name.
+    Equal priorities are an error in the configuration. Then the higher term stays, and of equal
+    terms the smaller name.
     """
     own, others = rules.priority(one.leader), rules.priority(other.leader)
     if own != others:
@@ -765,7 +888,10 @@ def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
 
 
 def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
-    """Return what degrades the pool, and is not shown as a member that is unfit."""
+    """Return the faults that this member reports to make the pool degraded, as sentences.
+
+    A fault that already shows as an unfit member is left out.
+    """
     faults = [
         peer.twin.because
         for peer in state.peers
@@ -791,7 +917,7 @@ def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
 
 
 def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
-    """This member's report about itself."""
+    """Return the report about itself that this member sends to its peers."""
     unfit = unfit_because(rules, state)
     leads = state.role is Role.LEADER
     live = leads or leader_lives(state, now)

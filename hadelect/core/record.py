@@ -1,4 +1,7 @@
-"""The flight record of a member, and the codec that writes the core's values as JSON."""
+"""This module defines the flight record: a member's events and decisions, written for replay.
+
+It also has the codec that converts the core's values to JSON and back.
+"""
 
 import json
 import types
@@ -18,41 +21,51 @@ from hadelect.core.texts import pool_name
 from hadelect.core.texts.sentences import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
 
-# --- The codec: every frozen dataclass of the core as JSON, and back ---
+# --- The codec: every frozen struct of the core as JSON, and back ---
 #
-# 1. Complete: every field is written; what is read back is equal.
-# 2. Strict: a missing, unknown or ill-typed field is an error that names its place.
-# 3. Generic: the types are enough; a new message or event needs no code here.
+# 1. The codec is complete. It writes every field, and the value that is read back is equal.
+# 2. The codec is strict. A missing, unknown or ill-typed field is an error that names its place.
+# 3. The codec is generic. It works from the types, so a new message or event needs no code here.
 #
-# If a type can be one of several dataclasses, {"is": NAME, ...} names the right one.
+# If a value can be one of several structs, {"is": NAME, ...} names the right one.
 
 Plain = None | bool | int | str | list["Plain"] | dict[str, "Plain"]
 IS = "is"
 
 
 class NotPlain(ValueError):
-    """The JSON value does not fit the type that was asked for."""
+    """NotPlain is raised if a JSON value does not fit the type that was asked for."""
 
 
 @frozen_struct
 class Codec:
+    """A Codec is the pair of functions that convert values of one type to JSON types and back."""
+
     encode: Callable[[Any], Any]
-    decode: Callable[[Any, str], Any]  # (JSON value, its place)
+    # `decode` takes the JSON value, and the path to that value for error messages.
+    decode: Callable[[Any, str], Any]
 
 
 def encode(kind: Any, value: Any) -> Any:
-    """Convert `value` to JSON types. `kind` is a type or a union; TypeError if it has no codec."""
+    """Convert `value` to JSON types. `kind` is the type of the value, or a union that includes it.
+
+    Raise TypeError if there is no codec for `kind`.
+    """
     return codec_of(kind).encode(value)
 
 
 def decode(kind: Any, plain: Any) -> Any:
-    """The reverse of `encode`. Raises NotPlain."""
+    """Convert the JSON value `plain` to a value of type `kind`.
+
+    Raise NotPlain if the value does not fit the type.
+    """
     return codec_of(kind).decode(plain, "")
 
 
 @cache
 def codec_of(kind: Any) -> Codec:
-    kind = getattr(kind, "__supertype__", kind)  # NewType
+    """Return the JSON codec for the type `kind`. Raise TypeError if there is none."""
+    kind = getattr(kind, "__supertype__", kind)  # A NewType is encoded like its base type.
     if kind in (bool, int, str, type(None)):
         return scalar(kind)
     if isinstance(kind, type) and issubclass(kind, Enum):
@@ -116,6 +129,7 @@ def sequence(arguments: tuple[Any, ...]) -> Codec:
 
 
 def structured(kind: type) -> Codec:
+    """Return the JSON codec for a frozen struct, which becomes an object with all its fields."""
     hints = typing.get_type_hints(kind)
     names = stored_names(kind)
     codecs = [(key, name, codec_of(hints[name])) for key, name in names.items()]
@@ -136,7 +150,10 @@ def structured(kind: type) -> Codec:
 
 
 def union(arguments: tuple[Any, ...]) -> Codec:
-    """The codec for one of several dataclasses, or for a value or None."""
+    """Return the codec for a union of several frozen structs, or for a union of one type and None.
+
+    Raise TypeError for any other union.
+    """
     structures: dict[str, Any] = {public_name(k): k for k in arguments if is_frozen(k)}
     others = [kind for kind in arguments if not is_frozen(kind)]
     optional = type(None) in others
@@ -157,6 +174,7 @@ def union(arguments: tuple[Any, ...]) -> Codec:
 
 
 def tagged(structures: dict[str, Any]) -> Codec:
+    """Return a codec for several frozen structs, which writes the struct's name under "is"."""
     codecs = {name: codec_of(kind) for name, kind in structures.items()}
 
     def write(value: Any) -> Any:
@@ -175,76 +193,96 @@ def tagged(structures: dict[str, Any]) -> Codec:
 
 # --- The flight record: the events that a member's core received, in order, and its decisions ---
 #
-# 1. Every line is a value; only `encode_line` and `decode_line` know its format.
-# 2. A decision is kept as a digest of its effects. So a replay through the same core agrees
-#    line by line, or names the line where it does not.
-# 3. Each file can be replayed alone: it begins with a Beginning (a start) or a Snapshot.
-# 4. The record of another release is replayed as long as our core decides the same. From then
-#    on it is shown as recorded: our core cannot judge the decisions of another one.
+# 1. Every line is a value. Only `encode_line` and `decode_line` know the format of a line.
+# 2. A decision is stored as a digest of its effects. So a replay through the same core agrees line
+#    by line, or names the line where it does not.
+# 3. Each file can be replayed alone. After its Head comes a Beginning (a start) or a Snapshot.
+# 4. The record of another release is replayed as long as our core makes the same decisions. From
+#    the first difference on, it is shown as recorded, because our core cannot judge another core.
 
-# The version of Head, and of what people read in other lines: `is`, `now`, `does`, `said` and the
-# event's kind. Raise it when one of these changes. All other values depend on the software that
-# Head names; a core with other values shows the texts instead (Foreign).
+# FORMAT is the version of Head, and of the keys that people read in other lines: `is`, `now`,
+# `does`, `said` and the event's kind. Raise FORMAT when one of these changes. All other values
+# depend on the software that Head names. A core that does not know these values shows the texts
+# instead (Foreign).
 FORMAT = 2
 
 
 @frozen_struct
 class Head:
-    """First in every file: the software that wrote it, and both clocks at one instant."""
+    """A Head is the first line of each file of the flight record. It names the writer's release."""
 
     format: int
     software: str
+    # `wall` and `now` are the same instant on the wall clock and on the member's own clock.
     wall: str
     now: Millis
 
 
 @frozen_struct
 class Beginning:
-    """A member starts: the arguments of `boot`."""
+    """A Beginning is the line of the flight record for a member's start.
+
+    It has the arguments of `boot`.
+    """
 
     rules: Rules
     found: Record | None
     same_boot: bool
     now: Millis
+    # `digest` is the digest of the effects that `boot` returned.
     digest: str
-    pool_name: str = ""  # The texts of the effects contain it.
+    # `pool_name` is needed for a replay, because the texts in the effects contain it.
+    pool_name: str = ""
 
 
 @frozen_struct
 class Snapshot:
-    """The file begins while the member runs: all that the member knew."""
+    """A Snapshot is a line of the flight record with the member's whole state.
+
+    A file that begins while the member runs needs this line, so that it can be replayed alone.
+    """
 
     rules: Rules
     state: State
-    continues: bool  # Nothing is missing between the previous file and this one.
-    pool_name: str = ""  # This is the same as in Beginning.
+    # `continues` says that no event is missing between the previous file and this one.
+    continues: bool
+    # `pool_name` has the same meaning as in Beginning.
+    pool_name: str = ""
 
 
 @frozen_struct
 class NewRules:
-    """A reload: later lines are decided by these rules."""
+    """A NewRules is the line of the flight record for a reload. Later lines use these rules."""
 
     rules: Rules
 
 
 @frozen_struct
 class Step:
-    """One event. `digest`: "" = there was nothing to do, None = the step never returned."""
+    """A Step is the line of the flight record for one event and the core's decision about it."""
 
     now: Millis
     event: Event
+    # `digest` is the digest of the effects. It is "" if there were no effects, and None if the core
+    # never returned from the step.
     digest: str | None
-    does: str  # The kinds of the effects, for people.
-    said: tuple[str, ...]  # The texts for people.
+    # `does` lists the kinds of the effects, and `said` has the logged texts. Both are for people.
+    does: str
+    said: tuple[str, ...]
 
 
 @frozen_struct
 class Foreign:
-    """A line with values that our core does not know, as far as people can read it."""
+    """A Foreign is a line of the flight record that this release cannot decode.
 
-    unknown: str  # The error that names the unknown value.
-    now: Millis | None = None  # None = the line has none.
-    event: str = ""  # The event's kind; "" = the line is no Step.
+    It holds the parts of the line that people can still read.
+    """
+
+    # `unknown` is the error that names the unknown value.
+    unknown: str
+    # `now` is None and `event`, the event's kind, is "" if the line is not a Step.
+    now: Millis | None = None
+    event: str = ""
     does: str = ""
     said: tuple[str, ...] = ()
 
@@ -253,7 +291,7 @@ RecordLine = Head | Beginning | Snapshot | NewRules | Step
 
 
 class NewerFormat(ValueError):
-    """The file was written by a newer release, in a format that we cannot read."""
+    """NewerFormat is raised for a flight record whose format is too new for this release."""
 
 
 def encode_line(line: RecordLine) -> str:
@@ -261,7 +299,11 @@ def encode_line(line: RecordLine) -> str:
 
 
 def decode_line(text: str) -> RecordLine | Foreign:
-    """Raises NotPlain (a ValueError), NewerFormat, or ValueError if the text is not JSON."""
+    """Parse one line of a flight record. Return a Foreign if it has values of another release.
+
+    Raise NewerFormat if the file's format is too new, NotPlain if no release writes such a line,
+    and another ValueError if the text is not JSON.
+    """
     plain = json.loads(text)
     match plain:
         case {"is": "Head", "format": int(found), "software": str(software)} if found > FORMAT:
@@ -277,7 +319,10 @@ def decode_line(text: str) -> RecordLine | Foreign:
 
 
 def _foreign(plain: Any, error: NotPlain) -> Foreign:
-    """Raises the error if no release writes such a line."""
+    """Return the readable parts of a line that our codec has rejected with `error`.
+
+    Raise `error` if no release writes such a line.
+    """
     match plain:
         case {"is": "Beginning" | "Snapshot" | "NewRules"}:
             return Foreign(str(error))
@@ -293,6 +338,10 @@ def _foreign(plain: Any, error: NotPlain) -> Foreign:
 
 
 def stepped(now: Millis, event: Event, effects: tuple[Effect, ...] | None) -> Step:
+    """Return the line of the flight record for an event and the effects that it caused.
+
+    `effects` is None if the core never returned from the step.
+    """
     if effects is None:
         return Step(now, event, None, "", ())
     lines = tuple(change(effect) for effect in effects if isinstance(effect, Emit))
@@ -301,7 +350,7 @@ def stepped(now: Millis, event: Event, effects: tuple[Effect, ...] | None) -> St
 
 
 def digest(effects: tuple[Effect, ...]) -> str:
-    """A digest of all effects, in order."""
+    """Return a short digest of the effects and their order, or "" if there are no effects."""
     if not effects:
         return ""
     encode = codec_of(Effect).encode
@@ -312,41 +361,53 @@ def digest(effects: tuple[Effect, ...]) -> str:
 
 @frozen_struct
 class Played:
-    """A replayed line: today's decision, and how it differs from the record ("" = it does not)."""
+    """A Played is the result of replaying one line of a flight record through our core."""
 
     line: RecordLine | Foreign
     now: Millis
     effects: tuple[Effect, ...] = ()
+    # `difference` says how our core's decision differs from the recorded one, or is "".
     difference: str = ""
-    as_recorded: bool = False  # Our core decided nothing: the line itself is shown.
+    # `as_recorded` says that our core has not decided, so the line is shown as it was recorded.
+    as_recorded: bool = False
 
 
 class Replay:
-    """Feeds one member's lines to the core, in order. This process takes the name of its pool."""
+    """A Replay feeds one member's flight record to the core, and compares the decisions.
+
+    As a side effect, this process takes the pool name of the record, because the logged texts
+    contain that name.
+    """
 
     def __init__(
         self, core_step: Callable[..., Decision] = member.step, software: str | None = None
     ) -> None:
-        """`software`: our own. A difference in a record of other software is no error.
-        None: every record counts as ours.
+        """Prepare a replay. `software` names our own release, as a Head would.
+
+        If other software wrote a record, a different decision is not an error, and the rest of the
+        file is shown as recorded. If `software` is None, we take every record for our own.
         """
         self._step = core_step
         self._software = software
-        self._is_ours = True  # Our software wrote the present file.
+        self._is_ours = True  # This says that our own software wrote the present file.
         self._as_recorded = False
         self._now = Millis(0)
         self._rules: Rules | None = None
         self._state: State | None = None
 
     def play(self, line: RecordLine | Foreign) -> Played:
-        """Replay a line. Raises ValueError if it cannot follow the lines before."""
+        """Replay the next line, and return the core's decision and how it differs from the record.
+
+        Raise ValueError if the line cannot follow the lines before it.
+        """
         if self._is_ours or isinstance(line, Head):
             return self._decide(line)
         if self._as_recorded:
             return self._show(line)
         try:
             played = self._decide(line)
-        except (ValueError, AssertionError, LookupError) as error:  # The state is another core's.
+        # Our core may fail on the state of another release.
+        except (ValueError, AssertionError, LookupError) as error:
             played = Played(line, self._now, difference=str(error) or type(error).__name__)
         if played.difference:
             self._as_recorded = True
@@ -354,7 +415,11 @@ class Replay:
         return played
 
     def _open(self, head: Head) -> Played:
-        """Each file can be replayed alone: nothing is carried over from another release's file."""
+        """Begin the next file of the flight record, and note whether our own software wrote it.
+
+        Nothing is carried over from a file that we could only show as recorded. Raise ValueError if
+        the file's format is too new.
+        """
         if head.format > FORMAT:
             raise ValueError(f"format {head.format} is not {FORMAT}: another version's")
         self._is_ours = head.format == FORMAT and self._software in {None, head.software}
@@ -400,7 +465,11 @@ class Replay:
         return Played(line, line.now, decision.effects, words)
 
     def _snapshot(self, line: Snapshot) -> Played:
-        """Also check that the previous file leads to this state, if it should."""
+        """Continue the replay from the state in a Snapshot.
+
+        If the Snapshot continues the previous file, report the fields in which the replayed state
+        differs from the recorded state.
+        """
         pool_name.choose(line.pool_name)
         before = self._state
         self._rules, self._state = line.rules, line.state
@@ -422,6 +491,6 @@ class Replay:
 
 
 def decision_in_words(line: Step) -> str:
-    """The decision in words, as far as the record keeps it."""
+    """Return the kinds of a recorded step's effects and its logged texts, as one line."""
     text = "".join(f" «{words}»" for words in line.said)
     return f"{line.does or 'nothing'}{text}"

@@ -1,12 +1,14 @@
-"""The candidate's side of an election, from the leader's timeout to victory or defeat.
+"""This module is the candidate's side of an election, from the leader's timeout to the result.
 
-1. Silence that one member notices does not prove that the leader is dead. So it asks the leader
-   while the lease runs out (by datagrams and a new connection), then asks all; that binds nobody.
-2. If the end of the leadership is proven, both steps are skipped: the voters are free at once.
-3. A member waits `stagger_ms` for each surviving senior (a member with higher priority that could
-   lead), so split votes are rare.
-4. Terms are unique: take the lowest one above all known ones whose remainder by 64 is our seat.
-5. Our own vote is on disk before we count it. It is written while the others' votes travel.
+1. If one member does not hear the leader, the leader may still be alive. So the member asks the
+   leader while the lease runs out, by datagrams and a new connection. Then it asks all peers
+   whether they would vote for it. This pre-vote binds nobody.
+2. If the end of the leadership is proven, both steps are skipped, because the voters are free.
+3. A member waits `stagger_ms` for each head node whose turn comes earlier, so split votes are rare.
+4. Terms are unique. A candidate takes the lowest term above all known ones whose remainder by 64 is
+   its own term offset.
+5. A candidate counts its own vote only when that vote is on disk. It is written while the requests
+   for the other votes travel.
 """
 
 from typing import assert_never
@@ -57,7 +59,10 @@ from hadelect.core.vocabulary import (
 
 
 def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0) -> None:
-    """Plan to stand after `delay_ms`, and `stagger_ms` later for each surviving senior."""
+    """Plan to become a candidate after `delay_ms`.
+
+    The delay grows by `stagger_ms` for each head node that could lead and whose turn comes earlier.
+    """
     over = candidacy.silent or candidacy.proof
     gone = over.leader if over else None
     wait = delay_ms + seniors_ahead(rules, state, gone, state.now) * rules.stagger_ms
@@ -65,7 +70,7 @@ def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0
 
 
 def on_leader_timeout(rules: Rules, state: Draft) -> None:
-    """No leader is heard any more, or none ever was: plan to stand."""
+    """Plan to become a candidate, because the leader is silent or no leader is known."""
     if state.leader is None:
         schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, logged(Kind.NO_LEADER)))
         return
@@ -80,7 +85,7 @@ def on_leader_timeout(rules: Rules, state: Draft) -> None:
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
-    """Our turn has come: become a candidate. If something prevents that, check again later."""
+    """Become a candidate as planned. If something prevents that now, plan to check again later."""
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
@@ -102,6 +107,7 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
 
 
 def next_check_at(rules: Rules, state: State) -> Millis:
+    """Return when a member that may not become a candidate now should check again."""
     promise = active_promise(state, state.now)
     instants = [Millis(state.now + rules.round_ms)]
     if promise:
@@ -112,17 +118,22 @@ def next_check_at(rules: Rules, state: State) -> Millis:
 
 
 def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEvent) -> None:
+    """Become a candidate and begin with the pre-vote, without waiting for our turn."""
     state.wanted = Candidacy(Phase.PREVOTE, cause, reason)
     start_candidacy(rules, state)
 
 
 # --- Probes: the silent leader is asked once more, just before we would replace it ---
 #
-# Example: its last Alive came at 0 s, and the lease is 3 s. It is asked at 2.85, 2.90 and 2.95 s.
+# Example: the leader's last Alive came at 0 s, and the lease is 3 s. The leader is asked at 2.85,
+# 2.90 and 2.95 s.
 
 
 def probes_end(state: State) -> Millis | None:
-    """When we stop waiting for the leader, or fence it again; None = there is nobody to ask."""
+    """Return the time just before which we ask a silent leader whether it lives, or None for never.
+
+    That is when we would stop waiting for the leader, or would run a failed fence command again.
+    """
     if state.leader is None:
         return None
     if leader_lives(state, state.now):
@@ -131,6 +142,7 @@ def probes_end(state: State) -> Millis | None:
 
 
 def probe_due(rules: Rules, state: State) -> Millis:
+    """Return when to send the next Probe to a silent leader, or NEVER if none is needed."""
     end = probes_end(state)
     if end is None:
         return NEVER
@@ -145,7 +157,7 @@ def probe_if_due(rules: Rules, state: Draft) -> None:
 
 
 def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) -> None:
-    """The silent leader still leads: wait for it again."""
+    """Wait for the silent leader for another lease, if it answers our Probe that it still leads."""
     if state.role is not Role.PASSIVE or (sender, reply.leads) != (state.leader, state.term):
         return
     if not max(state.heard_at, state.now - rules.probing_ms - 1) < reply.sent_at <= state.probed_at:
@@ -170,7 +182,11 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
 
 
 def start_vote(rules: Rules, state: Draft) -> None:
-    """Claim a term: our own vote goes to disk while the requests travel."""
+    """Ask all peers for their votes in a new term, and write our own vote to disk meanwhile.
+
+    Step back instead if this member may not lead any more. Run the fence command first if a silent
+    leader needs it.
+    """
     candidacy = state.candidacy
     assert candidacy is not None
     if because := obstacle(rules, state, state.now):
@@ -197,7 +213,10 @@ def start_vote(rules: Rules, state: Draft) -> None:
 
 
 def send_vote_requests(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
-    """Ask all for a vote; ask again, with a new send time, while a slow disk delays a vote."""
+    """Begin a round of voting: forget earlier answers, and ask all peers for their votes.
+
+    The term stays the same. So a round can be repeated while slow disks delay the votes.
+    """
     durable = state.durable >= candidacy.serial
     granted = (rules.me,) if durable else ()
     state.candidacy = replace(
@@ -220,8 +239,10 @@ def vote_request(state: State, candidacy: Candidacy) -> VoteRequest:
 
 
 def resend_to_refusers(state: Draft, candidacy: Candidacy) -> None:
-    """Ask those again that voted for another candidate: a junior one has given way by now. The
-    first repeat comes after 20 ms, each later one after twice the time.
+    """Repeat the request for a vote to the peers that had promised their vote to another candidate.
+
+    If that candidate has a lower priority, it has given way by now. The first repeat comes after 20
+    ms, and each later one after twice the wait before.
     """
     state.candidacy = replace(candidacy, insisted=candidacy.insisted + 1)
     state.send(bound_to_others(candidacy), vote_request(state, candidacy))
@@ -236,7 +257,7 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
         return
     leadership = Leadership(reply.peer_state.term, reply.peer_state.leader or sender)
     if candidacy.since != reply.round:
-        # A late answer to an earlier question: rounds must not be shorter than its way.
+        # This answers an earlier round. Later rounds must last long enough for such an answer.
         trip = Millis(state.now - reply.round)
         if candidacy.trip_ms < trip <= rules.lease_ms // 2:
             state.candidacy = replace(candidacy, trip_ms=trip)
@@ -247,9 +268,11 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
 
 
 def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
-    """A peer hears a leader that we do not hear: wait for it as long as the peer would. If the peer
-    last heard it a lease ago, wait for a round, but do not report that leader. Otherwise members
-    that each hear some of the others would keep a dead leader alive for ever.
+    """Stop being a candidate, because a peer still hears a leader that we do not hear.
+
+    We wait for that leader as long as the peer would. If the peer last heard it a lease ago, we
+    wait only for one round, and do not report that leader to others. Otherwise members that each
+    hear some of the others would keep a dead leader alive for ever.
     """
     peer_state = reply.peer_state
     known = peer_state.leader in rules.peers and credible(state, peer_state.term)
@@ -273,13 +296,14 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
 
 
 def retry_later(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Step back for a round, then ask all again."""
+    """Stop being a candidate for one round, and plan to begin again with a pre-vote."""
     candidacy = state.candidacy
     assert candidacy is not None
     to_passive(rules, state, cause, event)
     retry = replace(candidacy, phase=Phase.PREVOTE, grants=(), refusals=())
     schedule(rules, state, retry, rules.round_ms)
-    # Another candidate, perhaps one that we do not hear: let all seniors go first, heard or not.
+    # There is another candidate, which we may not hear. So wait for every member of higher
+    # priority, whether we hear it or not.
     if bound_to_others(candidacy):
         wait = rules.round_ms + rules.position(rules.me) * rules.stagger_ms
         state.stand_at = Millis(state.now + wait)
@@ -298,12 +322,13 @@ def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> No
     if candidacy is None or candidacy.phase is not Phase.VOTE or refused.term != candidacy.term:
         return
     if refused.refusal is VoteDenial.OLD_TERM and credible(state, refused.peer_state.known_term):
-        start_vote(rules, state)  # Its PeerState has told us a higher term.
+        start_vote(rules, state)  # The voter's PeerState has told us a higher term.
     else:
         note_answer(rules, state, sender, refused.refusal)
 
 
 def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
+    """Count the candidate's vote for itself, once that vote has reached its disk."""
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or written.serial < candidacy.serial:
         return
@@ -312,6 +337,7 @@ def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
+    """Record one voter's grant (`refusal` is None) or refusal, and count all answers again."""
     candidacy = state.candidacy
     assert candidacy is not None
     if refusal is None:
@@ -322,7 +348,10 @@ def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | 
 
 
 def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
-    """Enough grants: go on. No chance, or the round is over: give up. Otherwise wait."""
+    """Decide from the answers so far whether the candidate goes on, asks again, gives up or waits.
+
+    `over` says that the time for this round's answers has ended.
+    """
     candidacy = state.candidacy
     assert candidacy is not None
     if has_quorum(rules, state, candidacy, over=over):
@@ -336,13 +365,17 @@ def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
 
 
 def recount_after_goodbye(rules: Rules, state: Draft) -> None:
-    """A peer left on purpose: do not wait for its answer."""
+    """Count a candidate's answers again, so that it does not wait for a peer that has left."""
     if state.candidacy and state.candidacy.phase in (Phase.PREVOTE, Phase.VOTE):
         count_answers(rules, state, over=False)
 
 
 def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
-    """Too few grants. A pre-vote bound nobody: ask again. After a vote, free the voters first."""
+    """End a round in which too few voters have agreed.
+
+    After a pre-vote, the candidate simply asks again, because nobody was bound. After a vote, it
+    frees its voters and tries again later.
+    """
     if candidacy.phase is Phase.PREVOTE and not obstacle(rules, state, state.now):
         state.candidacy = replace(candidacy, insisted=min(candidacy.insisted + 1, DOUBLINGS))
         send_prevotes(rules, state)
@@ -358,6 +391,7 @@ def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
 
 
 def on_quorum(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
+    """Go on after enough peers have agreed: from pre-vote to vote, or from vote to leadership."""
     # Voters promised the lease that we asked for; a reload may have changed ours since.
     authority_until = Millis(candidacy.since + candidacy.lease_ms)
     if candidacy.phase is not Phase.VOTE:
@@ -369,6 +403,7 @@ def on_quorum(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
 
 
 def tick_election(rules: Rules, state: Draft) -> None:
+    """Repeat the candidate's request or end its round, if the time for that has come."""
     candidacy = state.candidacy
     assert candidacy is not None
     if state.now < next_instant(rules, candidacy):
@@ -379,27 +414,34 @@ def tick_election(rules: Rules, state: Draft) -> None:
         count_answers(rules, state, over=True)
 
 
-# --- What the answers mean: won, lost, or wait ---
+# --- What the answers mean: the candidate has won, has lost, or must wait ---
 #
-# 1. Mode majority: a majority must grant. An objection ends with the round.
-# 2. Mode none: every peer that we reach and that may vote must grant, and none may refuse. A peer
-#    that was heard within a lease but does not answer may be in our partition: ask it again, for at
-#    most one lease since we began to stand. The silent leader, if it speaks again, has only one
-#    round to answer, for to be elected again it needs our grant.
+# 1. In modes majority and lock, a majority of the voters must grant. An objection of a member with
+#    a higher priority delays the candidate only until the end of the round.
+# 2. In mode none, every peer that we reach and that may vote must grant, and none may refuse. A
+#    peer that was heard within a lease but does not answer may still be on our side of a split. So
+#    we ask it again, for at most one lease since we became a candidate. If the silent leader speaks
+#    again, it has only one round to answer, because it needs our grant to be elected again.
 
+# These denials come from members that cannot vote at present, for any candidate.
 NOT_VOTING = frozenset((VoteDenial.MUTE, VoteDenial.BLANK, VoteDenial.NO_STORE))
+# OVERTAKEN_MS is the first wait before a candidate repeats a question that came a moment too early.
 OVERTAKEN_MS = 20
-DOUBLINGS = 5  # Of OVERTAKEN_MS: then it is longer than a round.
+# After DOUBLINGS doublings, that wait is longer than a round.
+DOUBLINGS = 5
 
 
 def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) -> bool:
-    """Whether the grants are enough. `over`: the round is over."""
+    """Return whether enough voters have agreed for the candidate to go on.
+
+    `over` says that the time for this round's answers has ended.
+    """
     if rules.me not in candidacy.grants:
         return False
     if rules.counts_votes:
         objections = any(r is VoteDenial.HIGHER_PRIORITY for _, r in candidacy.refusals)
         if rules.uses_lock and candidacy.phase is Phase.PREVOTE:
-            # The lock answers sooner than a senior member, which may object.
+            # The lock answers sooner than a member of higher priority, which may object.
             objections = objections or bool(unanswered(rules, state, candidacy))
         return rules.has_majority(candidacy.grants) and (over or not objections)
     if any(refusal not in NOT_VOTING for _, refusal in candidacy.refusals):
@@ -412,13 +454,16 @@ def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) 
 
 
 def unanswered(rules: Rules, state: State, candidacy: Candidacy) -> tuple[Name, ...]:
+    """Return the peers that we reach and that have not answered the candidate in this round."""
     answered = {*candidacy.grants, *(name for name, _ in candidacy.refusals)}
     return tuple([peer for peer in reached(rules, state, state.now) if peer not in answered])
 
 
 def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bool:
-    """Votes promised to another candidate count as lost only at the end of the round: a junior
-    candidate gives way as soon as it hears of us.
+    """Return whether so many voters have refused that the candidate cannot win this vote.
+
+    A vote that is promised to another candidate counts as lost only when the round is `over`. A
+    candidate of lower priority gives way as soon as it hears of us, and that frees its voters.
     """
     if candidacy.phase is Phase.PREVOTE:
         return False  # An objection ends with the round.
@@ -435,14 +480,18 @@ def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bo
 
 
 def waits_for_disks(rules: Rules, state: State, candidacy: Candidacy) -> bool:
-    """Our own disk may take a lease; the others' may take three, as long as nobody refuses."""
+    """Return whether the candidate should ask again, because slow disks may delay the votes.
+
+    It waits one lease for its own disk, and three leases for the other voters. It does not wait if
+    too few of the voters that it reaches could still agree.
+    """
     longest = rules.lease_ms if rules.me not in candidacy.grants else 3 * rules.lease_ms
     waits = candidacy.phase is Phase.VOTE and state.now - candidacy.claimed_at < longest
     return waits and reaches_enough_voters(rules, state, candidacy)
 
 
 def reaches_enough_voters(rules: Rules, state: State, candidacy: Candidacy) -> bool:
-    """Whether the votes of all that it still hears and that have not refused would be enough."""
+    """Return whether the reachable voters that have not refused could still elect us."""
     if not rules.counts_votes:
         return True
     refused = {name for name, _ in candidacy.refusals}
@@ -451,11 +500,12 @@ def reaches_enough_voters(rules: Rules, state: State, candidacy: Candidacy) -> b
 
 
 def bound_to_others(candidacy: Candidacy) -> tuple[Name, ...]:
+    """Return the voters that have refused because their vote is promised to another member."""
     return tuple([name for name, refusal in candidacy.refusals if refusal is VoteDenial.PROMISED])
 
 
 def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
-    """When to wake up: at the end of the round, or to ask refusers again."""
+    """Return when the candidate must next act: at the end of the round, or to repeat a request."""
     if candidacy.phase is Phase.FENCE:
         return NEVER
     ends = round_end(rules, candidacy)
@@ -465,10 +515,15 @@ def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
-    """When to ask again. Members under a vote embargo will vote soon, so ask them sooner. Ask even
-    sooner if one hears a leader: our question may have overtaken its Resign. So, too, if a
-    promise is in the way: that to a silent leader ends a moment after ours. But always leave the
-    others enough time to answer.
+    """Return when the candidate's present round ends, so that it asks again or gives up.
+
+    A pre-vote ends early if the refusals will probably end soon:
+
+    1. A peer still hears a leader. Our question may have overtaken that leader's Resign.
+    2. All peers that refused cannot vote yet, for example because they have just started.
+    3. Only promises to a silent leader are in the way. These end a moment after our own promise.
+
+    A round always lasts longer than the slowest answer so far.
     """
     refusals = {refusal for _, refusal in candidacy.refusals}
     wait = rules.round_ms
@@ -482,7 +537,7 @@ def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def waits_for_promises(rules: Rules, candidacy: Candidacy) -> bool:
-    """Whether only promises keep it from replacing a silent leader."""
+    """Return whether only the voters' promises keep us from replacing a silent leader."""
     only = {refusal for _, refusal in candidacy.refusals} - NOT_VOTING == {VoteDenial.PROMISED}
     lacks_votes = not (rules.counts_votes and rules.has_majority(candidacy.grants))
     return candidacy.silent is not None and only and lacks_votes

@@ -1,13 +1,14 @@
-"""The leader: its heartbeats (Alive), its authority, and other leaders.
+"""This module is the leader's side: its heartbeats (Alive), its lease, and meetings of two leaders.
 
-1. Mode majority: authority comes from the Alives that a majority (ourselves included) acked. Mode
-   none: from the last Alive sent, so that a frozen daemon loses its scheduler there, too.
-2. When authority grows, the deadline of the process tree moves, too (see lease.py).
-3. A leader checks its authority before it handles anything else (`member.handle` does that).
-4. Mode none: a leader that learns of a higher term, led or not, goes on in a new term above it. So
-   the fencing token never goes back. The scheduler is not touched.
-5. Two leaders, mode none: the higher priority stays, unless the other leader cannot hear it. Mode
-   majority: the later term stays; the earlier leader has lost its authority already.
+1. In mode majority, the lease is renewed by each Alive that a majority has acked. The leader counts
+   as part of that majority. In mode none, the lease is renewed by sending an Alive, so that a
+   frozen daemon loses its scheduler in that mode, too.
+2. When the lease is renewed, the deadline of the scheduler's process tree moves, too (lease.py).
+3. A leader checks its lease before it handles any event (`member.handle` does that).
+4. In mode none, a leader that learns of a higher term goes on in a new term above it, whether or
+   not anybody led that term. So the fencing token never goes back. The scheduler is not touched.
+5. When two leaders meet in mode none, the one with the higher priority stays, unless the other one
+   cannot hear it. In mode majority the later term stays, because the earlier lease is over.
 """
 
 from hadelect.core.effects import ChangeTerm, Emit, Send
@@ -52,7 +53,7 @@ from hadelect.core.vocabulary import (
 
 
 def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
-    """Enough votes: start the scheduler, tell all."""
+    """Make this candidate the leader, begin to start the scheduler, and tell all peers."""
     until = Millis(candidacy.since + candidacy.lease_ms)
     due = Millis(until - claimed_margin(rules, candidacy.lease_ms))
     voters = [name for name in candidacy.grants if name != rules.me]
@@ -78,20 +79,24 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     cooldown.on_elected(rules, state, leading.old, candidacy.cause)
     start_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
-    # Written because others may ask after a power cut which term was led.
+    # Store the term as led, because other members may need to learn it after a power cut.
     mark = state.record.mark if state.replica else StateMark(state.term, 0, UNREPLICATED)
     state.persist(replace(state.record, led=state.term, mark=mark))
     say_alive(rules, state)
 
 
 def previous_leader(candidacy: Candidacy) -> Name | None:
-    """The leader whose place the candidate takes."""
+    """Return the leader that the candidate replaces, or None if it knows of none."""
     if candidacy.proof:
         return candidacy.proof.leader
     return candidacy.silent.leader if candidacy.silent else None
 
 
 def say_alive(rules: Rules, state: Draft) -> None:
+    """Send a heartbeat to all peers now.
+
+    If the leader needs no acks, this also renews its lease.
+    """
     leading = state.leading
     assert leading is not None
     state.send(rules.peers, alive(rules, state, leading))
@@ -101,21 +106,29 @@ def say_alive(rules: Rules, state: Draft) -> None:
 
 
 def needs_acks(rules: Rules, state: State) -> bool:
-    """Whether another member could be elected within a lease from now, unless voters promise."""
+    """Return whether this leader needs its voters' acks to renew its lease.
+
+    It needs none in mode none, or if its own vote is a majority. It also needs none while a pause
+    or disable makes all other members wait for at least another lease.
+    """
     others_wait = rules.holds and state.now + rules.lease_ms <= state.record.held_until
     return rules.counts_votes and not rules.is_alone and not others_wait
 
 
 def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
+    """Return the heartbeat that this leader would send now."""
     peer_state = peer_state_of(rules, state, state.now)
     return Alive(state.term, state.now, rules.lease_ms, leading.secret_hash, peer_state)
 
 
 def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
-    """Send a new connection our heartbeat at once. After a restart, peers do not know us before,
-    and others would stand in our turn. After a cut, our authority may end before the next
-    heartbeat. In a rolling reload, our interval may be longer than the peer's lease: it would
-    stand.
+    """Send our heartbeat, or our Report if we do not lead, to a peer that has just connected.
+
+    Waiting for the next regular message could do harm in three ways:
+
+    1. A peer that knows nothing about us since a restart would become a candidate in our turn.
+    2. After a network cut, our lease may end before the next heartbeat.
+    3. While a new lease is being introduced, our interval may be longer than the peer's lease.
     """
     if state.leading is None:
         state.do(Send(newcomer, Report(peer_state_of(rules, state, state.now))))
@@ -124,15 +137,16 @@ def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
 
 
 def on_alive_ack(rules: Rules, state: Draft, sender: Name, ack: AliveAck) -> None:
+    """Use a peer's answer to a heartbeat to renew the leader's lease, if that peer follows us."""
     leading, peer_state = state.leading, ack.peer_state
     if leading is None:
         return
     if peer_state.leader != rules.me:
-        return  # `on_rival_leader` has handled the leader that it follows.
+        return  # `on_rival_leader` has dealt with the leader that this peer follows.
     if ack.sent_at > state.now or peer_state.term > state.term:
         return
     if ack.term != state.term and rules.counts_votes:
-        return  # Late, from an earlier leadership of ours: that promise is over.
+        return  # This ack is for an earlier leadership of ours, and that promise is over.
     state.leading = with_ack(rules, leading, sender, ack)
     if rules.counts_votes:
         extend_by_acks(rules, state)
@@ -141,7 +155,7 @@ def on_alive_ack(rules: Rules, state: Draft, sender: Name, ack: AliveAck) -> Non
 
 
 def own_term(state: State) -> Term:
-    """The term that we lead, or are about to lead."""
+    """Return the term that this member leads, or the higher term that it is about to take."""
     higher_term = state.leading.higher_term if state.leading else None
     return higher_term[0] if higher_term else state.term
 
@@ -150,7 +164,10 @@ def own_term(state: State) -> Term:
 
 
 def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerState) -> None:
-    """A peer names another leader than us: decide who stays. Only a leader does this."""
+    """If we lead and a peer's report names another leader, decide which of the two leaders stays.
+
+    If the report names no leader, only check whether we need a higher term.
+    """
     if state.leading is None or peer_state.leader == rules.me:
         return
     if peer_state.leader is None:
@@ -173,8 +190,11 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
 
 
 def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
-    """Mode none: note that others report a senior leader. True if it was heard again since their
-    first report. Until then it may be dead: a member that was frozen reads old messages late.
+    """Note a peer's report of a rival leader with a higher priority, and return whether to yield.
+
+    This is for mode none. Return True only if the rival was heard again after the first such
+    report. Until then the rival may be dead, because a member that was frozen reads old messages
+    late.
     """
     leading = state.leading
     assert leading is not None
@@ -188,8 +208,9 @@ def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) 
 
 
 def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
-    """Whether the other leader itself says that it follows a later leadership. Then a third
-    member's report about it was delayed.
+    """Return whether the rival leader has itself told us that it is in a later term by now.
+
+    A third member's report that the rival leads is then out of date.
     """
     if rival.leader not in rules.peers:
         return False
@@ -199,11 +220,14 @@ def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
 
 
 def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> None:
-    """Mode none: take a new term if a peer knows a higher one. That peer may think that our
-    leadership is over: a leader that lost its record uses terms again that it had before.
+    """Move this leader to a new term if a peer knows a higher term than ours.
 
-    Mode lock: so does a leader that needed no votes, because it holds the pool. Else it could not
-    take the lock, which it needs when the hold ends.
+    In mode none, that peer may think that our leadership is over. This happens when a leader has
+    lost its record and uses a term again.
+
+    In mode lock, this applies only to a leader that needed no lock because of a pause or disable.
+    With a low term, it could not take the lock when the pause or disable ends. In mode majority,
+    nothing happens.
     """
     needed_no_lock = rules.uses_lock and (rules.me,) in rules.electorates
     if rules.counts_votes and not needed_no_lock:
@@ -213,13 +237,17 @@ def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> N
 
 
 def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> None:
+    """Step down in favour of the rival leader that the peer `told_by` has reported."""
     by = "" if told_by == rival.leader else f", says {told_by}"
     event = logged(Kind.YIELDS, rival=rival.leader, term=rival.term, source=by)
     change_role(rules, state, Role.PASSIVE, Cause.SPLIT_BRAIN, event)
 
 
 def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """A peer refuses this leader: see queries.py."""
+    """Step down if a refused peer is a leader that should stay, or shows that we may be a clone.
+
+    The rules for incompatible peers are in queries.py.
+    """
     rival = refused.hello
     if state.leading is None or rival is None:
         return
@@ -234,7 +262,11 @@ def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> No
 
 
 def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) -> None:
-    """Mode none, higher priority: go on in a term above both. Yield if the other cannot hear us."""
+    """Go on leading beside a rival of lower priority (mode none), in a term above the rival's.
+
+    `deaf` says that the rival does not hear us, and so will never yield. If that is still so after
+    two leases, we yield instead.
+    """
     leading = state.leading
     assert leading is not None
     new = leading.rival_since is None or state.now - leading.rival_at > rules.lease_ms
@@ -249,18 +281,21 @@ def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) ->
         state.do(Emit(state.role, state.term, event, Cause.SPLIT_BRAIN, state.role, warning=True))
     if rival.term >= state.term:
         take_higher_term(rules, state)
-    elif new:  # The other leader's hooks may have moved our resources.
+    elif new:  # Run HAD_ON_LEADER_CHANGE again: the rival's hooks may have moved our resources.
         state.hooks = replace(state.hooks, announced=None)
 
 
 def take_higher_term(rules: Rules, state: Draft) -> None:
-    """Take a term above all known ones; lead it once on disk. The scheduler is not touched."""
+    """Write a term above all known ones to disk, so that this leader can go on in that term.
+
+    The leader uses the new term once it is on disk. The scheduler is not touched.
+    """
     leading = state.leading
     if leading is None or leading.higher_term is not None:
         return
     term = next_own_term(rules, state, state.now)
     if term > MAX_TERM:
-        return  # No term is left: keep the present one.
+        return  # No term is left, so the present one must do.
     record = replace(
         state.record, term=term, vote=rules.me, led=term, promised_term=term, promised_to=rules.me
     )
@@ -269,15 +304,15 @@ def take_higher_term(rules: Rules, state: Draft) -> None:
 
 
 def on_term_durable(rules: Rules, state: Draft, written: Persisted) -> None:
+    """Switch the leader to the higher term that it has chosen, once that term is on its disk."""
     leading = state.leading
     if leading is None or leading.higher_term is None or written.serial < leading.higher_term[1]:
         return
     new = leading.higher_term[0]
     state.do(ChangeTerm(state.term, new))
     state.term, state.leading = new, replace(leading, higher_term=None)
-    state.hooks = replace(
-        state.hooks, announced=None
-    )  # The other's hooks may have moved our resources.
+    # Run HAD_ON_LEADER_CHANGE again: another leader's hooks may have moved our resources.
+    state.hooks = replace(state.hooks, announced=None)
     remember(state, Leadership(new, rules.me), leading.secret_hash)
     state.log(Kind.TERM_RAISED, term=new)
     say_alive(rules, state)

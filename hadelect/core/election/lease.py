@@ -1,8 +1,8 @@
-"""Leases: what a voter promises, and how long a leader may act on it.
+"""This module computes leases: what a voter promises, and how long a leader may act on that.
 
-With them mode majority never has two leaders (docs/developer/election.md has the argument). This
-file computes promises and authority; `handle` in member.py compares the authority with the time,
-and the init of the scheduler enforces the deadline.
+Because of the leases, mode majority never has two leaders (docs/developer/election.md has the
+argument). The leader's right to act is called its authority. `handle` in member.py compares the
+authority with the time, and the init process of the scheduler enforces the deadline.
 """
 
 import hashlib
@@ -36,15 +36,16 @@ from hadelect.core.vocabulary import (
 # 1. A member that votes for a leader, or acks its Alive, grants nothing to any other member for
 #    that leader's lease + 1 % (at least 20 ms) from receipt. The leader's lease counts from the
 #    send time of the same message, on its own clock. So the promise always outlasts the lease.
-# 2. The name of the leader that has the promise is on disk before the vote or the ack leaves.
-# 3. The longest promise to a leader is kept. If the leader shortens its lease, this applies only to
-#    the Alives that say so, not to earlier promises.
-# 4. Only the secret of that (term, leader) or its candidate's Withdraw voids a promise early; in
-#    mode none also another leader's Alive, if we followed a leader. A higher term does not: after a
-#    voter lost its disk, the later leadership may have the lower term.
+# 2. The name of the leader that has the promise is on disk before the vote or the ack is sent.
+# 3. The longest promise to a leader stays valid. If the leader shortens its lease, this applies
+#    only to the Alives that say so, and not to earlier promises.
+# 4. Only the secret of that leadership, or that candidate's Withdraw, voids a promise early. In
+#    mode none, another leader's Alive does so, too, if we followed a leader. A higher term voids
+#    nothing, because after a voter has lost its disk, the later leadership may have the lower term.
 # 5. A member grants nothing until its own scheduler's process tree is verified dead.
 
-REMEMBERED = 16  # Limit for known leaderships, and for ended ones.
+# `State.known` and `State.released` each have at most REMEMBERED entries.
+REMEMBERED = 16
 
 
 def secret_matches(secret: str, secret_hash: str) -> bool:
@@ -52,7 +53,7 @@ def secret_matches(secret: str, secret_hash: str) -> bool:
 
 
 def remember(state: Draft, leadership: Leadership, secret_hash: str) -> None:
-    """Remember the hash that a proof of this leadership's end must match."""
+    """Remember the hash of a leadership's secret, so that we can later check a proof of its end."""
     if not secret_hash or (
         state.known and state.known[-1] == KnownLeadership(leadership, secret_hash)
     ):
@@ -62,10 +63,10 @@ def remember(state: Draft, leadership: Leadership, secret_hash: str) -> None:
 
 
 def proves(state: State, proof: DeathProof) -> bool:
-    """Whether the secret matches a hash that this leader sent.
+    """Return whether the secret in `proof` matches a hash that the same leader has sent us.
 
-    A leader that took a higher term without touching its scheduler kept its secret. So the hash of
-    any leadership of this leader may match.
+    A leader that takes a higher term while its scheduler runs has the same secret as before. So the
+    hash of any leadership of this leader may match.
     """
     return any(
         entry.leadership.leader == proof.leader and secret_matches(proof.secret, entry.secret_hash)
@@ -74,7 +75,10 @@ def proves(state: State, proof: DeathProof) -> bool:
 
 
 def release(state: Draft, proof: DeathProof) -> None:
-    """The leadership is over for good, and all others of its leader with the same secret."""
+    """Note that the leadership in `proof` is over for good, and drop our promise to it.
+
+    Other terms of the same leader with the same secret are over, too.
+    """
     over = [Leadership(proof.term, proof.leader)]
     over += [
         entry.leadership
@@ -90,12 +94,16 @@ def release(state: Draft, proof: DeathProof) -> None:
 
 
 def shorten_embargo(rules: Rules, state: Draft) -> None:
-    """A member that may have forgotten a promise may not vote. In a new pool there was none: all
-    others say that they never knew a leader, and nobody else has called meanwhile. (If many disks
-    are lost at once, its file may be older than the pool.)
+    """Shorten the time in which this member may not vote, if its peers' reports allow that.
 
-    Mode majority: the embargo lasts the longest lease of any pool. Once every other voter
-    has said how long it may count on a promise, the longest of these is enough.
+    A member that may have forgotten a promise first waits for the longest lease that any pool may
+    have. There are two ways to wait less:
+
+    1. All peers say that they never knew a leader, so the pool is new and there was no promise. The
+       member still waits until any other member would have called, because its file may lack
+       members of an older pool.
+    2. In modes majority and lock, every peer has said how long a lease it may rely on. Then the
+       longest of these leases is enough.
     """
     if not state.record.started_without_record or state.now >= state.embargo_until:
         return
@@ -115,7 +123,7 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
 def grant_refusal(
     rules: Rules, state: State, sender: Name, proof: DeathProof | None
 ) -> VoteDenial | None:
-    """Why `sender` gets no vote now; None = it may get one."""
+    """Return why this member may not vote for `sender` now, or None if it may."""
     now = state.now
     if sender not in rules.identity.members:
         return VoteDenial.NOT_A_MEMBER
@@ -142,13 +150,18 @@ def grant_refusal(
 
 
 def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
-    """A restarted daemon of that name does not count: it may be a second one on another machine."""
+    """Return whether `sender` is the very process to which we have made this promise.
+
+    A restarted daemon under that name is not, because it may be a second daemon on another machine.
+    """
     return promise.leader == sender and promise.life in {"", state.peer(sender).life}
 
 
 def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
-    """Whether only other members told us of the leader whose end the candidate can prove. We cannot
-    check the proof without the hash; but then we owe that leader no promise either.
+    """Return whether `proof` is about our leader, and we know that leader only from peers' reports.
+
+    We then lack the hash to check the candidate's proof that the leader's scheduler is dead. But we
+    have promised that leader nothing either, so we may vote.
     """
     if proof is None or proof.leader != state.leader or proof.term < state.term:
         return False
@@ -157,15 +170,20 @@ def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
 
 
 def promise_end(state: State, leader: Name, lease_ms: Millis) -> Millis:
-    """Until when a promise of this lease to `leader` holds; a longer earlier one still counts."""
+    """Return when our promise to `leader` ends if we promise this lease now.
+
+    An earlier promise to the same leader that lasts longer stays valid.
+    """
     until = Millis(state.now + promise_length(lease_ms))
     held = state.promise
     return max(until, held.until) if held and held.leader == leader else until
 
 
 def longest_owed(state: State, lease_ms: Millis) -> Millis:
-    """The lease to record: after a crash the member keeps its promise for so long. It gets shorter
-    only when no earlier promise lasts longer.
+    """Return the lease to store in the record when we promise `lease_ms` now.
+
+    After a crash, the member honours its promise for the stored lease. So the stored lease shrinks
+    only when no earlier promise lasts longer than the new one.
     """
     held = active_promise(state, state.now)
     if held and held.until > state.now + promise_length(lease_ms):
@@ -174,8 +192,8 @@ def longest_owed(state: State, lease_ms: Millis) -> Millis:
 
 
 def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
-    """Vote: make the promise, write it to disk, and only then send the vote."""
-    mark = marks.newest(state)  # If we have lost our record, the others have told us.
+    """Vote for the candidate: make the promise, write it to disk, and only then send the vote."""
+    mark = marks.newest(state)  # If we have lost our record, this is the mark that peers report.
     vote = Send(sender, Vote(asked.term, asked.sent_at, copy_now(state, state.now), mark))
     until = promise_end(state, sender, asked.lease_ms)
     longest = longest_owed(state, asked.lease_ms)
@@ -184,7 +202,8 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
     record = state.record
     again = (record.promised_term, record.promised_to) == (asked.term, sender)
     if again and longest == record.longest_lease_ms and not record.started_without_record:
-        # Asked again: the promise is renewed. The same vote leaves if it is on disk by now.
+        # The candidate asks again, which renews the promise. Repeat the vote if it is on disk by
+        # now.
         if state.durable >= state.promise_serial:
             state.do(vote)
         return
@@ -197,15 +216,16 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
 
 
 def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bool:
-    """Ack an Alive and renew the promise. The ack leaves once the disk knows leader and lease.
+    """Renew our promise to the leader, and send `ack` once the disk has this leader and its lease.
 
-    Returns whether it leaves, now or after this write. If not, an earlier write is under way.
+    Return whether the ack is sent, now or after a write that begins here. Return False if an
+    earlier write of the promise is still under way.
     """
     until = promise_end(state, leader, alive.lease_ms)
     longest = longest_owed(state, alive.lease_ms)
     state.promise = Promise(alive.term, leader, until, state.peer(leader).life)
     record = marks.with_mark_of(state.record, alive)
-    if record is not state.record:  # One of the writes below follows.
+    if record is not state.record:  # Both paths below write the changed record.
         state.mark_serial = record.serial + 1
     written = (record.promised_term, record.promised_to) == (alive.term, leader)
     written = written and alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))
@@ -213,7 +233,7 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
     if at_once:
         state.do(ack)
     if written and longest == record.longest_lease_ms and not record.started_without_record:
-        # The next winner must learn that this member led, and whether it started a scheduler.
+        # The next winner must learn that this leader led, and whether it started a scheduler.
         if record.led < alive.term or record is not state.record:
             state.persist(replace(record, led=max(record.led, alive.term)))
         return at_once
@@ -226,6 +246,7 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
 
 
 def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: Millis) -> Record:
+    """Return the record with this promise to a leader stored in it."""
     return replace(
         record,
         promised_term=promise.term,
@@ -238,8 +259,10 @@ def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: M
 
 
 def agreed_lease(state: State) -> int:
-    """The lease of the agreed configuration once that is on disk, else 0. A leader uses a new lease
-    only when a majority has it there, so its acks wait for no disk.
+    """Return the lease that the pool has agreed on, or 0 if that agreement is not on our disk yet.
+
+    A leader uses a new lease only when a majority has stored it. So the acks for the new lease need
+    not wait for another write.
     """
     config = state.record.config
     return config.now.lease_ms if config and state.durable >= state.config_serial else 0
@@ -249,13 +272,18 @@ def agreed_lease(state: State) -> int:
 #
 # 1. Authority counts from the *send* time of the acked Alive, for the lease that the ack says was
 #    *promised*. A later change of the configuration changes nothing about it.
-# 2. Voters keep their longest promise to a leader, so authority never becomes shorter.
-# 3. SIGKILL is due a margin before authority ends; each promise has the margin of its own lease.
-#    The deadline only moves later: a wider margin or shorter lease never puts it into the past.
+# 2. Voters honour their longest promise to a leader, so authority never becomes shorter.
+# 3. SIGKILL is due a margin before authority ends. Each promise has the margin of its own lease.
+#    The deadline only moves later, so a wider margin or a shorter lease never puts it into the
+#    past.
 
 
 def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
-    """Record until when this voter is bound, on our clock. Count at most the announced lease."""
+    """Return the leader's state, updated with the time until which this ack binds its sender.
+
+    The time is on the leader's clock. An ack counts for at most the lease that the leader
+    announced.
+    """
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)
     due = Millis(until - claimed_margin(rules, lease_ms))
@@ -269,20 +297,29 @@ def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) ->
 def with_later_time(
     rules: Rules, known: tuple[tuple[Name, Millis], ...], sender: Name, instant: Millis
 ) -> tuple[tuple[Name, Millis], ...]:
-    """The sender's time never moves back. The result is in the order of the list."""
+    """Return the (peer, time) pairs with the time of `sender` moved to `instant`, if that is later.
+
+    The result is in the order of `rules.peers`.
+    """
     instants = dict(known)
     instants[sender] = max(instant, instants.get(sender, instant))
     return tuple((name, instants[name]) for name in rules.peers if name in instants)
 
 
 def claimed_margin(rules: Rules, lease_ms: Millis) -> Millis:
-    """The margin for a lease that we asked for; the pool may have a shorter one by now."""
+    """Return how long before the end of a lease of `lease_ms` the scheduler must be killed.
+
+    That is the configured margin. If we asked for a longer lease than the pool has by now, it is at
+    least a sixth of that longer lease.
+    """
     return Millis(max(rules.margin_ms, lease_ms // 6 if lease_ms > rules.lease_ms else 0))
 
 
 def majority_until(rules: Rules, instants: tuple[tuple[Name, Millis], ...]) -> Millis:
-    """Until when a majority of each list, ourselves included, lasts: until the first needed promise
-    ends. LONG_AGO: too few have promised anything, or this member needs nobody.
+    """Return until when a majority of every list of voters supports this leader.
+
+    `instants` says for each peer when its promise ends. Our own vote counts without a limit. Return
+    LONG_AGO if too few peers have promised anything, or if this member needs no peer.
     """
     known = dict(instants)
     ends = []
@@ -297,20 +334,26 @@ def majority_until(rules: Rules, instants: tuple[tuple[Name, Millis], ...]) -> M
 
 
 def extend_by_acks(rules: Rules, state: Draft) -> None:
-    """Update authority and deadline from the acks."""
+    """Extend the leader's lease and its scheduler's deadline as far as a majority's acks allow."""
     leading = state.leading
     assert leading is not None
     extend(state, majority_until(rules, leading.acked), majority_until(rules, leading.safe))
 
 
 def extend_without_acks(rules: Rules, state: Draft) -> None:
-    """Mode none, a pool of one, or a hold: sending an Alive is enough to extend authority."""
+    """Extend the leader's lease from now on, without waiting for any peer's answer.
+
+    Sending a heartbeat is enough in mode none, in a pool of one member, and in a pause or disable.
+    """
     until = Millis(state.now + rules.lease_ms)
     extend(state, until, Millis(until - rules.margin_ms))
 
 
 def extend(state: Draft, until: Millis, due: Millis) -> None:
-    """Extend authority to `until` and the tree's deadline to `due`; neither moves back."""
+    """Extend the leader's lease to `until`, and the deadline for killing its scheduler to `due`.
+
+    Neither time ever moves back. The supervisor is told of a later deadline.
+    """
     leading = state.leading
     assert leading is not None
     until = max(until, leading.authority_until)
@@ -322,7 +365,11 @@ def extend(state: Draft, until: Millis, due: Millis) -> None:
 
 
 def with_next_heartbeat(rules: Rules, leading: LeaderState, now: Millis) -> LeaderState:
-    """An Alive is sent now: set when the next one is due."""
+    """Return the leader's state after it has sent a heartbeat at `now`.
+
+    The new state says when the next heartbeat is due, and which lease is the longest one that
+    voters may still promise.
+    """
     leading = replace(leading, alive_due=Millis(now + rules.heartbeat_ms))
     if rules.lease_ms < leading.longest_ms and now < leading.longest_until:
         return leading

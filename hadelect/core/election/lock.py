@@ -1,30 +1,31 @@
-"""Mode lock: who holds the lock on the shared file system decides who leads.
+"""This module implements mode lock, in which a lock on a shared file system decides who leads.
 
-To the rest of the core the lock is a peer, the only one whose vote counts. Each member speaks for
-it to itself: a `Lock` answers the member's messages from what it finds on the file system.
+To the rest of the core, the lock is a peer, and the only one whose vote counts. Each member has its
+own `Lock` object, which answers the member's messages from what it finds on the file system.
 
-1. The lock is one file, and all is in its name: a number, who holds it, its term and lease, and
-   which agreed configuration is the newest. To take or renew the lock is to rename the file to a
-   higher number. The server does that for one caller only: for all others the old name is gone. So
-   nothing depends on file locks, which a server forgets when it restarts; and a rename that the
-   kernel of a dead holder sends late changes nothing.
-2. The holder renews at each heartbeat. Its authority counts from before the rename was sent.
-3. Others may take the lock when its name has not changed for the lease in it and 1 % more, counted
-   from the answer in which they first saw it. They need not wait if the holder has given it back,
-   or if its process tree is proven dead.
+1. The lock is one file, and its name says everything: a number, the holder, the holder's term and
+   lease, and which agreed configuration is the newest. To take or renew the lock, a member renames
+   the file to a higher number. The server does that for one caller only, because for all other
+   callers the old name is gone. So nothing depends on file locks, which a server forgets when it
+   restarts. And a rename that the kernel of a dead holder sends late changes nothing.
+2. The holder renews the lock at each heartbeat. Its lease counts from before the rename was sent.
+3. Other members may take the lock when its name has not changed for the lease in the name and 1 %
+   more. They count from the answer in which they first saw that name. They need not wait if the
+   holder has given the lock back, or if the holder's scheduler is proven dead.
 4. A name may be seen late, as on NFS. Then a member waits longer than it must, or its rename fails.
-5. The answer to a rename may be lost. If the name is there then, it must be of this rename, not of
-   an earlier one, which gave less time: so no number is used twice, not even by two lives of one
-   member. As with terms, the remainder of a number tells whose it is.
-6. A name with a lower number than one seen before is of an older copy, which says nothing about the
-   present holder. That holder takes it at once; all others wait for a lease.
-7. A standby writes there once in a lease, to prove that it could take the lock. So does a member
-   whose rename has failed: a write makes its machine forget an old listing.
-8. A second file has the state mark (marks.py) in its name. The holder renames it before it renames
-   the lock, so whoever sees the lock's new name sees the mark, too.
-9. A `disable` may begin while the file server is away. When it is back, any member that knows of
-   the hold writes it into a lock that nobody holds. So a member that loses its disk later learns of
-   the hold there, even if the holder is cut off.
+5. The answer to a rename may be lost. If the new name is there afterwards, it must come from this
+   rename, and not from an earlier one that gave less time. So no number is used twice, not even by
+   two runs of one member's daemon. The remainder of a number tells whose number it is.
+6. A name with a lower number than one seen before belongs to an older copy of the directory. It
+   says nothing about the present holder. That holder takes the lock at once, and all other members
+   wait for a lease.
+7. A standby writes into the directory once in a lease, to prove that it could take the lock. So
+   does a member whose rename has failed, because a write makes its machine forget an old listing.
+8. A second file has the state mark (scheduler/marks.py) in its name. The holder renames that file
+   before it renames the lock. So a member that sees the lock's new name sees the mark, too.
+9. A `disable` may begin while the file server is away. When the server is back, any member that
+   knows of the `disable` writes it into a lock that has no holder. So a member that loses its disk
+   later learns of the `disable` there, even if the member with the scheduler is cut off.
 """
 
 from collections.abc import Generator
@@ -66,37 +67,49 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class LockState:
-    """What the name of the lock says."""
+    """A LockState is what the lock file's name says: the holder, its term and its lease."""
 
-    number: int  # Grows with every rename, so that no name comes back.
-    holder: Name | None = None  # None = nobody.
-    term: Term = NO_TERM  # The last one in which it was held.
+    # `number` grows with every rename, so that no name is ever used twice.
+    number: int
+    # `holder` is None if the lock is free.
+    holder: Name | None = None
+    # `term` is the last term in which the lock was held. It stays when the lock is given back.
+    term: Term = NO_TERM
+    # The holder may lead for `lease_ms` after the rename that made this name.
     lease_ms: Millis = Millis(0)
+    # `config` is the id of the newest agreed configuration, which is in a file beside the lock.
     config: ConfigId = NO_CONFIG
-    lock: str = ""  # Tells this lock from any other. It stands beside the name.
-    mark: StateMark = NO_MARK  # It stands beside the name, too.
-    # `marked_by` is the last term whose holder stores a mark before it starts. A holder with a
-    # higher term ran an earlier release or replicated nothing, and may have started without one.
+    # `lock` is an id that tells this lock from any other. It comes from the name of another file.
+    lock: str = ""
+    # `mark` is the state mark. It comes from the name of another file, too.
+    mark: StateMark = NO_MARK
+    # `marked_by` is the last term whose holder stores a mark before it starts its scheduler. A
+    # holder with a higher term ran an earlier release or replicated nothing, and may have started
+    # without a mark.
     marked_by: Term = NO_TERM
 
     @property
     def last_start(self) -> StateMark:
-        """Return the mark of the last leadership in which a scheduler may have run."""
+        """Return the state mark of the last leadership in which a scheduler may have run."""
         is_unmarked = self.term > max(self.marked_by, self.mark.term)
         return StateMark(self.term) if is_unmarked else self.mark
 
 
-# --- What a Lock asks of the file system. Each answer comes with the time when it came. ---
+# --- What a Lock asks of the file system. Each answer comes with its time of arrival. ---
 
 
 @frozen_struct
 class FindClaim:
-    """Which name has the lock? Answer: its Claim."""
+    """A FindClaim asks the file system for the lock's present name. The answer is a LockState."""
 
 
 @frozen_struct
 class Rename:
-    """Answer: whether the lock still had the old name. False, too, if an answer was lost."""
+    """A Rename asks the file system to rename the lock from `old` to `new`.
+
+    The answer is True if the rename has succeeded. It is False if the lock had another name, and
+    also if the server's reply was lost.
+    """
 
     old: LockState
     new: LockState
@@ -104,26 +117,35 @@ class Rename:
 
 @frozen_struct
 class Read:
-    """Answer: the agreed configuration with this id."""
+    """A Read asks for the agreed configuration with this id, from its file beside the lock."""
 
     id: ConfigId
 
 
 @frozen_struct
 class Write:
-    """Answer: None, once it is on the server's disk."""
+    """A Write stores an agreed configuration in a file beside the lock.
+
+    The answer is None, and comes when the file is on the server's disk.
+    """
 
     config: PoolConfig
 
 
 @frozen_struct
 class Touch:
-    """Write something beside the lock, and remove it. Answer: None."""
+    """A Touch tests for writes by creating and removing a file beside the lock.
+
+    The answer is None.
+    """
 
 
 @frozen_struct
 class Remember:
-    """This is the pool's lock: use no other one, after a reboot, too. Answer: None."""
+    """A Remember stores the id of the pool's lock on this member's disk. The answer is None.
+
+    From then on the member uses no other lock, even after a reboot.
+    """
 
     lock: str
 
@@ -132,35 +154,48 @@ Request = FindClaim | Rename | Read | Write | Touch | Remember
 Answered = tuple[Any, Millis]
 Answers = Generator[Request, Answered, tuple[Message, ...]]
 
+# The numbers of one `Lock` all have the same remainder by MARKS, which is chosen at random.
 MARKS = 1_000_000
-TRIES = 3  # The lock may get another name while we rename it, or our last answer was lost.
+# A rename is tried TRIES times. The lock may have got another name meanwhile, or the answer to our
+# last rename may have been lost.
+TRIES = 3
 
 
 class Lock:
-    """The lock, as one member sees it."""
+    """A Lock acts as a voter for one member, by reading and renaming the shared lock file.
+
+    It does no I/O itself. Its methods are generators that yield requests to the file system, and
+    are sent the answers.
+    """
 
     def __init__(
         self, me: Name, suffix: int, found: Record | None = None, *, replicates: bool = False
     ) -> None:
-        """`suffix`: below MARKS, by chance. `found`: the record of an earlier run since this
-        machine has booted, which may have held the lock.
+        """Prepare to use the lock for the member `me`.
+
+        `suffix` is a random number below MARKS, which makes our lock names unique. `found` is the
+        record of an earlier daemon since this machine booted, because that daemon may have held the
+        lock.
         """
         self._me = me
         self._suffix = suffix
         self._replicates = replicates
-        self._now = Millis(0)  # When the last answer came.
+        self._now = Millis(0)  # This is when the file system last answered.
         self._seen: LockState | None = None
-        self._seen_at = Millis(0)  # When it was seen first.
-        self._newest = LockState(0)  # Of all that were seen.
-        self._pool_lock = ""  # The lock that a leader was last heard to use.
-        self._writes_until = Millis(0)  # A write has worked: the next proof is due then.
-        # The last term in which we took the lock.
+        self._seen_at = Millis(0)  # This is when `_seen` was first seen.
+        self._newest = LockState(0)  # This is the state with the highest number that we have seen.
+        self._pool_lock = ""  # This is the id of the lock that a leader was last heard to use.
+        self._writes_until = Millis(0)  # A test write has worked, and the next one is due then.
+        # This is the last term in which we took the lock.
         self._taken = found.promised_term if found and found.promised_to == me else NO_TERM
-        self._used = 0  # The highest number that we have used.
-        self._owed_until = Millis(0)  # The end of the longest authority that we were given.
+        self._used = 0  # This is the highest number that we have tried to give the lock.
+        self._owed_until = Millis(0)  # This is the end of the longest lease that we were given.
 
     def answer(self, message: Message) -> Answers:
-        """What the lock says to this message of its member."""
+        """Handle a message from our own member to the lock, and return the lock's replies.
+
+        Meanwhile, yield the requests to the file system that this needs.
+        """
         if not isinstance(message, ANSWERED):
             return ()
         if isinstance(message, Report) and message.peer_state.lock not in ("", self._pool_lock):
@@ -195,7 +230,7 @@ class Lock:
 
     @property
     def _holds(self) -> bool:
-        """Whether we had the lock when we last saw it."""
+        """Return whether this member held the lock when we last saw the lock's name."""
         return self._seen is not None and self._is_ours(self._seen)
 
     def _is_ours(self, current: LockState) -> bool:
@@ -203,11 +238,12 @@ class Lock:
 
     @property
     def _is_older(self) -> bool:
+        """Return whether the lock's name has gone back, as after a restore of the directory."""
         return self._current.number < self._newest.number
 
     @property
     def _lease_ms(self) -> Millis:
-        """For how long a holder may go on after a change of the name."""
+        """Return for how long a holder may go on leading after the lock's name has last changed."""
         return max(self._current.lease_ms, self._newest.lease_ms)
 
     def _ask(self, request: Request) -> Generator[Request, Answered, Any]:
@@ -224,14 +260,16 @@ class Lock:
             self._newest = found
 
     def _prove_writes(self, lease_ms: Millis) -> Generator[Request, Answered, None]:
+        """Test that we can write beside the lock, unless that has worked within a lease."""
         if self._now >= self._writes_until:
             yield from self._ask(Touch())
             self._writes_until = Millis(self._now + lease_ms)
 
     def _rename(self, wanted: LockState) -> Generator[Request, Answered, bool]:
-        """Give the lock this name, with a new number. Returns whether it has it."""
+        """Rename the lock to `wanted` with a new number, and return whether that has worked."""
         last = max(self._used, self._newest.number)
-        self._writes_until = Millis(0)  # It may fail.
+        # The rename may fail, so the next test write is due at once.
+        self._writes_until = Millis(0)
         self._used = (last // MARKS + 1) * MARKS + self._suffix
         new = replace(wanted, number=self._used)
         if (yield from self._ask(Rename(self._current, new))):
@@ -244,7 +282,7 @@ class Lock:
     # --- the voter ------------------------------------------------------------------------------
 
     def _denial(self, proof: DeathProof | None) -> VoteDenial | None:
-        """Why this member may not take the lock; None = it may."""
+        """Return why this member may not take the lock now, or None if it may."""
         current = self._current
         if self._now >= self._seen_at + promise_length(self._lease_ms):
             return None
@@ -255,6 +293,7 @@ class Lock:
         return None if current.holder is None or self._holds or is_over else VoteDenial.LEADER_ALIVE
 
     def _vote(self, asked: VoteRequest) -> Answers:
+        """Try to take the lock for our own candidate, and return a Vote or a refusal."""
         denial: VoteDenial | None = VoteDenial.PROMISED
         for _ in range(TRIES):
             denial, current = self._denial(asked.proof), self._current
@@ -273,8 +312,10 @@ class Lock:
     def _take(
         self, term: Term, lease_ms: Millis, sent_at: Millis, own: StateMark | None = None
     ) -> Generator[Request, Answered, bool]:
-        """Take the lock, or renew it. A shorter lease stands in the name once the authority that a
-        longer one gave is over. `own` is the state mark of our member.
+        """Take or renew the lock for this term, and return whether that has succeeded.
+
+        A shorter lease is written into the name only when every longer lease that we were given has
+        ended. `own` is the state mark of our member.
         """
         until = max(Millis(sent_at + lease_ms), self._owed_until)
         lease_ms = Millis(until - sent_at)
@@ -288,14 +329,19 @@ class Lock:
         return True
 
     def _renew(self, alive: Alive) -> Answers:
-        """Who leads without votes, because it holds the pool, takes the lock so."""
+        """Renew the lock for our own leader's heartbeat, and return the ack.
+
+        The ack promises no lease if the renewal has failed. A member that leads without votes,
+        because of a pause or disable, also takes the lock in this way.
+        """
         if not self._holds and (news := (yield from self._newer_config(alive.peer_state.config))):
-            return news  # Its hold may have ended.
+            return news  # The newer configuration may have ended the pause or disable.
         lease_ms = Millis(0)
         for _ in range(TRIES):
             is_ours = self._is_ours(self._newest) and self._now < self._owed_until
             if alive.term < self._current.term or (self._denial(None) and not is_ours):
-                yield from self._ask(Touch())  # Only a request tells the time, or finds a fault.
+                # Without a request, we would learn neither the time nor a fault.
+                yield from self._ask(Touch())
                 break
             if (
                 yield from self._take(
@@ -307,6 +353,7 @@ class Lock:
         return (AliveAck(alive.term, alive.sent_at, lease_ms, self._state()),)
 
     def _give_back(self, term: Term) -> Answers:
+        """Free the lock if this member holds it in `term`."""
         current = self._current
         if (current.holder, current.term) == (self._me, term):
             self._owed_until = Millis(0)  # Our process tree is dead.
@@ -316,13 +363,21 @@ class Lock:
     # --- the agreed configuration ---------------------------------------------------------------
 
     def _newer_config(self, known: ConfigId) -> Answers:
-        """For a member that has not heard of the newest one."""
+        """Return a message with the pool's configuration, if the lock names a newer one.
+
+        `known` is the id of the configuration that our member has.
+        """
         if known >= self._current.config:
             return ()
         return (OffersConfig((yield from self._ask(Read(self._current.config)))),)
 
     def _store_config(self, config: PoolConfig) -> Answers:
-        """Write a newer one; the next name of the lock shows it to all others at once."""
+        """Store a newer agreed configuration beside the lock, and confirm it if we hold the lock.
+
+        The lock is renamed to name the new configuration, so all members learn of it at once. A
+        member that does not hold the lock stores only a pause or disable, and only if it could take
+        the lock.
+        """
         current, holder = self._current, self._me if self._holds else None
         may_write = self._holds or (config.now.hold and self._denial(None) is None)
         if may_write and config.id > current.config:
@@ -333,6 +388,7 @@ class Lock:
         )
 
     def _state(self) -> PeerState:
+        """Return what the lock's name says, in the form of a peer's report about itself."""
         current = self._current
         is_fresh = self._now < self._seen_at + promise_length(self._lease_ms)
         is_held = is_fresh and (current.holder is not None or self._is_older)
@@ -361,8 +417,10 @@ ANSWERED = (Alive, VoteRequest, PreVote, Report, OffersConfig, Resign, Withdraw)
 
 
 def queued(waiting: tuple[Message, ...], message: Message) -> tuple[Message, ...]:
-    """The server may be slow: of the messages of one kind, only the newest waits for it, and an
-    Alive before all others, since the scheduler depends on it.
+    """Return the queue of messages for the lock, with `message` added.
+
+    The file server may be slow. So only the newest message of each kind waits. An Alive goes to the
+    front, because the scheduler is killed if the lock is not renewed.
     """
     others = [other for other in waiting if type(other) is not type(message)]
     return (message, *others) if type(message) is Alive else (*others, message)

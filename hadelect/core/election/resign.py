@@ -1,13 +1,15 @@
-"""How a leader resigns, and what the others do when the end of a leadership is proven.
+"""This module says how a leader resigns, and what the others do when a leadership is proven over.
 
-1. The leader sends Alive until its tree is verified dead, HAD_POST_STOP is over and its last state
-   is copied to another member (or could not be in time). Then it sends Resign, with the secret, to
-   *all*.
-2. The successor stands at once; the others wait `successor_ms`, then stand by priority.
-3. Before the stop a handover may be refused; after Resign the old leader needs a new term.
+1. The leader sends Alive until its scheduler is verified dead, HAD_POST_STOP has ended, and the
+   copy of its last state has succeeded or failed. Then it sends Resign, with the secret, to *all*
+   peers.
+2. The named successor becomes a candidate at once. The other head nodes wait `successor_ms`, and
+   then become candidates in their turn.
+3. A handover may be refused until the stop begins. After Resign, the old leader needs a new term.
 4. If the successor reports during the stop that it cannot take over, the leader names another one.
-   If there is none and the leader need not go, it names itself.
-5. A clean stop writes down which promise still holds. After that record nothing is promised.
+   If there is no other one and the leader may stay, the leader names itself.
+5. A daemon that stops cleanly stores which promise is still valid. After that write, it promises
+   nothing.
 """
 
 from hadelect.core.effects import Answer, Quit
@@ -51,7 +53,10 @@ EVEN_IF_NOT_READY = "handover --even-if-not-ready"
 
 
 def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Begin to resign: end the process tree, and send Alive until it is dead."""
+    """Begin the leader's resignation by stopping its scheduler. Do nothing if it has already begun.
+
+    The leader goes on sending heartbeats until it has sent Resign.
+    """
     if state.leading is None or state.leaving is not None:
         return
     state.leaving, state.restart_at = leaving, None
@@ -65,11 +70,14 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """The process tree of this leadership is verified dead, and it can never start another."""
+    """Continue to resign, now that the scheduler is dead and cannot start again in this term.
+
+    If the leader had not planned to resign, its resignation begins here.
+    """
     assert state.leading is not None
     state.leading = replace(state.leading, closed=True)
     leaving = state.leaving
-    if leaving is None:  # The daemon has killed it, because the supervisor was silent or slow.
+    if leaving is None:  # Our daemon killed the scheduler, as the supervisor was silent or slow.
         ended = logged(Kind.ENDED, scheduler=rules.identity.controllee, because=event.because)
         state.emit(ended, warning=True)
         cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
@@ -80,7 +88,10 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def continue_resign(rules: Rules, state: Draft) -> None:
-    """The next step: wait for HAD_POST_STOP, copy the last state, send Resign."""
+    """Take the next step of a resignation after the scheduler's end, if nothing is still running.
+
+    The steps are to wait for HAD_POST_STOP, to copy the last state, and to send Resign.
+    """
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
         return
@@ -98,12 +109,17 @@ def continue_resign(rules: Rules, state: Draft) -> None:
 
 
 def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """The tree is dead (or an operator forces this, without the secret): free the voters."""
+    """Leave the role of leader, and send Resign to all peers, so that they can elect a new leader.
+
+    The scheduler must be dead by now, unless an operator has forced the handover. In that case the
+    Resign carries no secret.
+    """
     proof = DeathProof(state.term, rules.me, leaving.secret)
     planned = leaving.cause in PLANNED
     release(state, proof)
     state.leaving = None
-    state.objected = True  # Do not object to a successor that has no secret and asks for pre-votes.
+    # A successor without our secret must ask for pre-votes, and we must not object to it.
+    state.objected = True
     state.hooks = replace(state.hooks, farewell=rules.me if planned else None)
     ended_ms = 0 if leaving.ended_at is None else state.now - leaving.ended_at
     resigned = logged(Kind.RESIGNED, because=leaving.because, ended_ms=ended_ms)
@@ -119,7 +135,10 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover) -> None:
-    """The primary asks for its place: hand over if it may have it."""
+    """Hand over to the primary, which has asked for the leadership, if a move is safe now.
+
+    Otherwise ignore the request. The primary will ask again.
+    """
     if state.leading is None or state.leaving or sender != rules.primary:
         return
     view = state.peer(sender)
@@ -132,7 +151,10 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
 
 
 def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
-    """Hand over because of this leader's own trouble, and stay away for the cooldown."""
+    """Hand over because of trouble on this leader's own machine, and begin a cooldown.
+
+    Refuse if the move would not help, or would do harm.
+    """
     if state.leading is None or state.leaving:
         refusal = f"{rules.me} does not lead any more"
     else:
@@ -151,7 +173,10 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
 
 
 def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Stop waiting for a successor that declines; this is called after every event."""
+    """Choose another successor, or call off the move, if the successor cannot take over.
+
+    This is called after every event while the leader resigns.
+    """
     if leaving.successor is None or leaving.insists:
         return
     because = why_declined(rules, state, leaving.successor)
@@ -170,14 +195,14 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
             state.log(Kind.UNDRAINED, because=called_off)
         state.leaving = replace(leaving, successor=None, called_off=called_off, is_drain=False)
     else:
-        return  # Our last copy is better there than nowhere.
+        return  # We must leave anyway, and our last copy is better on that successor than nowhere.
     state.warn(Kind.SUCCESSOR_DECLINES, successor=leaving.successor, because=because)
     start_gate.cancel(state)
     continue_resign(rules, state)
 
 
 def why_declined(rules: Rules, state: State, name: Name) -> str:
-    """Return the reason if that member reports that it cannot take over, or ""."""
+    """Return the reason if the peer `name` reports that it cannot take over, or else ""."""
     view = state.peer(name)
     says = view.peer_state
     if says is None or not reaches(rules, view, state.now):
@@ -188,9 +213,10 @@ def why_declined(rules: Rules, state: State, name: Name) -> str:
 
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether this leader could go on if its move is called off.
+    """Return whether this leader could go on leading if its planned move is called off.
 
-    A drain does not give way to the successor's drain. The successor refuses its own (drain.py).
+    A leader that is being drained does not stay just because its successor is being drained, too.
+    The successor then refuses its own drain (membership/drain.py).
     """
     says = state.peer(leaving.successor).peer_state if leaving.successor else None
     is_drained = state.record.drained and not (leaving.is_drain and says and says.declines)
@@ -199,11 +225,12 @@ def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
 
 
 def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
+    """Return whether the planned move was called off, and this member can lead again."""
     return bool(leaving.called_off) and may_stay(rules, state, leaving)
 
 
 def can_any_take_copy(rules: Rules, state: State) -> bool:
-    """Return whether some member could take the last copy now."""
+    """Return whether some head node could receive this leader's last changes of the state now."""
     reports = [peer.peer_state for peer in state.peers if reaches(rules, peer, state.now)]
     copies = [says.replica for says in reports if says and says.replica]
     return any(
@@ -213,7 +240,11 @@ def can_any_take_copy(rules: Rules, state: State) -> bool:
 
 
 def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Resign in our own favour: the supervisor has closed this term."""
+    """Resign with ourselves as the successor, and become a candidate at once.
+
+    After a move was called off, the scheduler needs a new term, because the supervisor starts
+    nothing more in the old one.
+    """
     assert state.leading is not None
     proof = DeathProof(state.term, rules.me, leaving.secret)
     if start_gate.owes_flush(state, state.leading):
@@ -228,6 +259,7 @@ def stand_again(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
+    """Carry out an operator's order to hand over, or answer why the order is refused."""
     successor = asked.to or start_gate.successor(rules, state)
     insists = asked.force or asked.even_if_not_ready
     leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id, insists=insists)
@@ -237,13 +269,13 @@ def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
         text = f"would move from {rules.me} to {successor or 'whoever is fit'}"
         state.answer(asked.id, text, ok=True)
     elif state.controllee.state is ControlleeState.STOP_FAILED:
-        resign(rules, state, leaving)  # Forced: the operator is responsible.
+        resign(rules, state, leaving)  # The operator has forced this, and is responsible.
     else:
         begin_resign(rules, state, leaving)
 
 
 def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
-    """Why this handover is refused; empty = it may begin."""
+    """Return why an operator's order to hand over is refused, or "" if the handover may begin."""
     if state.leading is None:
         return f"{rules.me} does not lead; ask {state.leader or 'the leader, once there is one'}"
     if asked.to == rules.me:
@@ -269,7 +301,10 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 
 
 def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
-    """Return the harm that this handover would do and that its options do not accept, or ""."""
+    """Return why a handover is refused because it would do harm, or "" if it may go on.
+
+    The operator can accept some harm with --force or --even-if-not-ready.
+    """
     to = asked.to or start_gate.successor(rules, state)
     if asked.even_if_not_ready:
         return "" if asked.force else leader_refusal(rules, state, to)
@@ -279,14 +314,16 @@ def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
 
 
 def move_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why no planned move to that member begins now, or "" if one may."""
+    """Return why a planned move to the head node `to` must not begin now, or "" if it may."""
     return leader_refusal(rules, state, to) or start_gate.copy_refusal(rules, state, to)
 
 
 def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why this leader should not leave now, whether or not that member is ready.
+    """Return why this leader should not begin a planned move now, or "" if it may.
 
-    A change that is under way may remove the successor, or let only this member lead.
+    These reasons do not depend on whether the successor `to` is ready. The leader's last changes
+    must be able to reach the successor. And no change of the members, pause or disable may be under
+    way, because that could bar the successor from leading.
     """
     assert state.leading is not None
     change = state.leading.change
@@ -297,23 +334,31 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
-    """Return why that member cannot take the service address or the state, or "" if it can."""
+    """Return why the head node `to` cannot take the service address or the state, or "" if it can.
+
+    `override` is the command that the text advises for moving anyway.
+    """
     says = state.peer(to).peer_state if to else None
     return cannot_take_over(to, says.unready_because, override) if says and says.is_unable else ""
 
 
 def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
+    """Return the refusal that says why `to` cannot take over, and how to move anyway."""
     return f"{to} cannot take over: {because}; `{HADELECT} {override}` moves anyway"
 
 
 def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
-    """Return a warning if the successor is not ready, or ""."""
+    """Return a warning for the operator if the successor is not ready, or else ""."""
     to = to or start_gate.successor(rules, state)
     says = state.peer(to).peer_state if to and to in rules.peers else None
     return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
 
 
 def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
+    """Return a sentence that says why the peer `name` cannot become the leader now.
+
+    The caller has already found that the peer cannot.
+    """
     view = state.peer(name)
     if view.peer_state is None or state.now - view.heard_at >= rules.lease_ms:
         return f"{name} is not reachable"
@@ -325,6 +370,7 @@ def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
 
 
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
+    """Begin a clean stop of this daemon. A leader resigns first, and a candidate withdraws."""
     state.ending = True
     if state.leading:
         successor = start_gate.successor(rules, state)
@@ -334,14 +380,21 @@ def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
 
 
 def resign_if_deserted(rules: Rules, state: Draft) -> None:
-    """The whole pool is being stopped, and the leader comes last."""
+    """Stop the scheduler in order if so many voters were stopped that the lease cannot be renewed.
+
+    This happens when the whole pool is shut down, and the leader comes last.
+    """
     if planned_stop.is_deserted(rules, state):
         because = "so many members were stopped that its lease cannot be renewed"
         begin_resign(rules, state, ResignState(None, Cause.SHUTDOWN, because))
 
 
 def write_clean_record(rules: Rules, state: Draft) -> None:
-    """Write which promise still holds, and until when. Nothing is promised after this record."""
+    """Say Goodbye, and write the last record before a clean exit.
+
+    The record says which promise to a leader is still valid, and until when. The member promises
+    nothing after this write.
+    """
     promise = active_promise(state, state.now)
     record = replace(
         state.record,
@@ -357,6 +410,10 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
 
 
 def quit_now(state: Draft, serial: int, because: str) -> None:
+    """Exit the daemon if the write with this serial was its last record.
+
+    `because` says why that write failed, or is "" if it succeeded. The daemon exits in both cases.
+    """
     if serial < state.quit_serial:
         return
     if because:
@@ -368,7 +425,10 @@ def quit_now(state: Draft, serial: int, because: str) -> None:
 
 
 def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
-    """A leader itself is believed; a third member is believed only with the secret."""
+    """Accept a leader's resignation, and plan to become a candidate in our turn.
+
+    The leader itself is always believed. Any other sender must have the leadership's secret.
+    """
     proof = word.proof
     if proof.leader != sender and not proves(state, proof):
         return
@@ -383,7 +443,10 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
 
 
 def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
-    """A death notice: only its secret counts, not its sender."""
+    """Accept a notice that the leader's scheduler is dead, and plan to become a candidate.
+
+    The notice is ignored unless it has the leadership's secret. Its sender does not matter.
+    """
     proof = notice.proof
     if not proves(state, proof) or Leadership(proof.term, proof.leader) in state.released:
         return
@@ -395,7 +458,11 @@ def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
 
 
 def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Candidacy:
-    """The secret frees the voters at once: no pre-vote is needed."""
+    """Return the candidacy with which to replace a leader whose leadership is known to be over.
+
+    If `proof` has the secret, the candidacy skips the pre-vote, because the secret frees the voters
+    at once.
+    """
     if proof.secret:
         return Candidacy(Phase.VOTE, cause, reason, proof=proof)
     return Candidacy(Phase.PREVOTE, cause, reason, Leadership(proof.term, proof.leader))
@@ -404,7 +471,12 @@ def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Can
 def on_proven_end(
     rules: Rules, state: Draft, candidacy: Candidacy, proof: DeathProof, delay: Millis
 ) -> None:
-    """That leadership is over: the most senior fit survivor stands at once."""
+    """Drop our promise to a leadership that is over, and plan to become a candidate after `delay`.
+
+    The head node whose turn comes first waits no longer than that, and a named successor does not
+    wait at all. No candidacy is planned if we neither followed that leader nor had promised it
+    anything.
+    """
     ours = state.promise is not None and state.promise.leader == proof.leader
     release(state, proof)
     freed = ours and state.promise is None

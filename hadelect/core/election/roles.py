@@ -1,7 +1,7 @@
-"""Every role change goes through `change_role`, which keeps these promises:
+"""Every change of a member's role goes through `change_role`, which guarantees three things.
 
-1. A leader that stops leading ends its process tree, unless that end is already verified.
-2. A candidate that asked for votes and gives up tells the voters that they are free.
+1. A leader that stops leading kills its scheduler, unless the scheduler is already verified dead.
+2. A candidate that has asked for votes and then stops tells the voters that they are free.
 3. A former leader has no secret for a next term until the supervisor provides one.
 """
 
@@ -12,11 +12,12 @@ from hadelect.core.state import Draft, Gate, Phase
 from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import Cause, Millis, Role, Rules
 
-# Log a warning if a leader loses the leadership for one of these causes.
+# If a leader loses its role for one of these causes, the log line is a warning.
 ALARMING = (Cause.LOST_AUTHORITY, Cause.SPLIT_BRAIN, Cause.UNFIT)
 
 
 def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: LogEvent) -> None:
+    """Give this member a new role, clean up after the old role, and log the change."""
     was = state.role
     state.role, state.since = role, state.now
     if was is Role.LEADER and role is not Role.LEADER:
@@ -30,6 +31,10 @@ def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: Log
 
 
 def leave_leader(rules: Rules, state: Draft, because: str) -> None:
+    """End this member's leadership: kill the scheduler, and cancel all that the leader has begun.
+
+    An operator whose order is still under way is told that its outcome is unknown.
+    """
     leading = state.leading
     assert leading is not None
     if not leading.closed:
@@ -50,6 +55,7 @@ def leave_leader(rules: Rules, state: Draft, because: str) -> None:
 
 
 def withdraw(rules: Rules, state: Draft) -> None:
+    """End this member's candidacy: free its voters, and cancel its fence command."""
     candidacy = state.candidacy
     assert candidacy is not None
     if candidacy.phase is Phase.VOTE:
@@ -59,13 +65,16 @@ def withdraw(rules: Rules, state: Draft) -> None:
 
 
 def to_passive(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Go to PASSIVE, with nothing planned. A member in PASSIVE or PRE keeps its role."""
+    """Drop any planned candidacy, and make a candidate or a leader PASSIVE.
+
+    A member in the role PRE stays in that role.
+    """
     state.wanted = state.stand_at = None
     if state.role not in (Role.PASSIVE, Role.PRE):
         change_role(rules, state, Role.PASSIVE, cause, event)
 
 
 def wait_again(state: Draft, until: Millis) -> None:
-    """Wait for a leader until then, and forget the planned candidacy."""
+    """Wait for a leader until the time `until`, and drop any planned candidacy."""
     state.wanted = state.stand_at = None
     state.patience_until = until

@@ -1,4 +1,8 @@
-"""The voter's side: pre-votes, votes and withdrawals; then how a member follows a leader."""
+"""This module is the voter's side of an election, and says how a member follows a leader.
+
+It answers pre-votes, requests for votes and heartbeats. The promises that these answers make are
+computed in lease.py.
+"""
 
 from hadelect.core.effects import Send
 from hadelect.core.election.candidate import start_vote_at_once
@@ -51,7 +55,11 @@ from hadelect.core.vocabulary import (
 
 
 def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None:
-    """A leader that fell silent and is back does not object: it returns as a standby."""
+    """Tell a candidate whether we would vote for it. The answer is no promise.
+
+    If our own turn comes before the candidate's, we object and become a candidate ourselves. A
+    former leader that fell silent and is back does not object: it returns as a standby.
+    """
     note_candidate(state, sender, asked.proof)
     refusal = grant_refusal(rules, state, sender, asked.proof)
     was_silent = asked.silent is not None and asked.silent.leader == rules.me
@@ -64,20 +72,27 @@ def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None
     )
     put_off = state.wanted is not None and state.wanted.fence_failures > 0
     if objects and not put_off and state.role is not Role.ELECTION:
-        # The Bully algorithm: a senior member answers by becoming a candidate itself.
+        # As in the Bully algorithm, a member of higher priority becomes a candidate itself.
         cause = Cause.SILENCE if state.term else Cause.COLD_START
         start_vote_at_once(rules, state, cause, logged(Kind.IS_SENIOR, candidate=sender))
 
 
 def may_object_to(rules: Rules, state: State, sender: Name) -> bool:
-    """Only a senior that could win objects, and only once per silence."""
+    """Return whether this member may refuse a candidate in order to become the leader itself.
+
+    Its turn must come before the candidate's, and nothing must keep it from leading. It may object
+    only once until there has been a leader again.
+    """
     if state.objected or own_turn(rules, state) > turn_of(rules, state.peer(sender)):
         return False
     return not obstacle(rules, state, state.now)
 
 
 def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest) -> None:
-    """A candidate asks for our vote. If we are a candidate, too, the junior one gives way."""
+    """Vote for the candidate that asks, or tell it why we refuse.
+
+    If we are asking for votes, too, the candidate with the lower priority gives way.
+    """
     if state.candidacy is not None and state.candidacy.phase is Phase.VOTE:
         if rules.position(rules.me) < rules.position(sender):
             refuse(rules, state, sender, asked, VoteDenial.PROMISED)
@@ -94,10 +109,11 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
 
 
 def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None:
-    """A member that asks for votes does not lead: do not follow it. Promises to it stay valid. If
-    others heard it lead after we did, two daemons use its name, and the other one leads.
+    """Stop following `sender`, which is a candidate, and accept its proof of a leader's end.
 
-    It may bring the proof that a leadership is over.
+    A member that asks for votes does not lead, but our promises to it stay valid. If peers have
+    heard that name lead later than we did, we go on following it. Two daemons then use the name,
+    and the other one leads.
     """
     if state.leader == sender and state.told_at <= state.heard_at:
         state.leader = None
@@ -106,7 +122,7 @@ def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None
 
 
 def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDenial | None:
-    """Whether the candidate's term or its agreed configuration is too old."""
+    """Return a denial if the candidate's term or agreed configuration is too old, or else None."""
     again = (asked.term, sender) == (state.record.term, state.record.vote)
     newest = max(state.record.term, state.record.led, state.term)
     if asked.term <= newest and not again:
@@ -119,7 +135,11 @@ def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDeni
 
 
 def has_older_config(state: State, sender: Name, theirs: ConfigId) -> bool:
-    """The first release knows of no agreed configuration: it may vote until the first change."""
+    """Return whether the candidate must be refused for an outdated agreed configuration.
+
+    A candidate of the first release has no agreed configuration. It is accepted until the pool's
+    first change of the configuration.
+    """
     mine = state.record.config
     if mine is None or theirs >= mine.id:
         return False
@@ -131,7 +151,7 @@ def refuse(rules: Rules, state: Draft, sender: Name, asked: VoteRequest, why: Vo
 
 
 def on_withdraw(state: Draft, sender: Name, withdrawn: Withdraw) -> None:
-    """The candidate counts no vote of that term any more: our promise to it is void."""
+    """Drop our promise to a candidate that has withdrawn, so that we can vote for another one."""
     promise = state.promise
     if promise is None or (promise.term, promise.leader) != (withdrawn.term, sender):
         return
@@ -140,27 +160,29 @@ def on_withdraw(state: Draft, sender: Name, withdrawn: Withdraw) -> None:
         state.patience_until = state.now
 
 
-# --- How a member treats a leader: follow it, ack its Alives, wait for it ---
+# --- How a member treats a leader: it follows the leader, acks its Alives, and waits for it ---
 #
-# 1. Only an Alive renews a promise. An indirect report ("others hear the leader") only makes us
-#    wait longer, as long as the member that heard the leader itself.
-# 2. An ack counts only if its PeerState names (term, leader). A member that has promised its vote
-#    to somebody else answers, too, but its answer does not count.
-# 3. Of two live leaders, mode none follows the higher priority, mode majority the later term.
+# 1. Only an Alive renews a promise. A peer's report that it hears the leader only makes us wait
+#    longer. We then wait as long as the member that heard the leader itself.
+# 2. An ack counts only if its PeerState names the leader. A member that has promised its vote to
+#    another member answers, too, but its answer does not count.
+# 3. Of two living leaders, a member in mode none follows the one with the higher priority. A member
+#    in mode majority follows the one with the later term.
 
 
 def on_leader(state: Draft, sender: Name, word: Leader) -> None:
-    """A new leader: remember the hash that a proof of its end must match."""
+    """Remember the hash of a new leader's secret, so that we can later check a proof of its end."""
     remember(state, Leadership(word.term, sender), word.secret_hash)
 
 
 def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
+    """Answer a leader's heartbeat, and follow that leader if we may."""
     theirs = Leadership(alive.term, sender)
     if theirs in state.released:
         hashes = {one.secret_hash for one in state.known if one.leadership == theirs}
         if rules.counts_votes or hashes <= {alive.secret_hash}:
-            return  # A late message: its leadership is proven over.
-        # Mode none: another secret, so a leader that lost its record uses this term again.
+            return  # This message is late: its leadership is proven over.
+        # In mode none, a new secret shows that a leader without a record uses this term again.
         state.released = tuple(one for one in state.released if one != theirs)
     remember(state, theirs, alive.secret_hash)
     if state.role is Role.LEADER or not should_follow(rules, state, theirs):
@@ -170,7 +192,7 @@ def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
 
 
 def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
-    """An answer that does not count, because it does not name the sender as our leader."""
+    """Answer a heartbeat with our state, in a way that does not renew the sender's lease."""
     peer_state = peer_state_of(rules, state, state.now)
     if peer_state.leader == sender:
         peer_state = replace(peer_state, leader=None)
@@ -178,11 +200,12 @@ def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Aliv
 
 
 def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
+    """Return whether this member should follow the leadership from which it has got a heartbeat."""
     promise = active_promise(state, state.now)
     bound = promise is not None and promise.leader != theirs.leader
     if bound and (rules.counts_votes or state.leader is None):
         return False  # Another leader may still count on our promise, whatever the terms are.
-    # If a later claim has overtaken this leadership, our promise is for that claim.
+    # If we have voted in a later term than this leadership's, our promise is for that term.
     if rules.counts_votes:
         return theirs.term >= max(state.term, promise.term if promise else state.term)
     if state.leader in (None, theirs.leader):
@@ -192,7 +215,10 @@ def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
 
 
 def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
-    """Wait for this leader for another lease, and promise it this lease."""
+    """Follow the sender of this heartbeat, and promise to support it for another lease.
+
+    A member whose votes do not count yet follows and answers, but promises nothing.
+    """
     patience = max(rules.lease_ms, alive.lease_ms)
     known = (state.leader, state.term) == (sender, alive.term)
     news = not known or state.now - state.heard_at >= patience
@@ -200,7 +226,7 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     state.heard_at, state.stalled_ms, state.objected = state.now, Millis(0), False
     wait_again(state, Millis(state.now + patience))
     event = logged(Kind.FOLLOWS, leader=sender, term=alive.term)
-    if news and rules.uses_lock:  # The Report tells our side of the lock which one is the pool's.
+    if news and rules.uses_lock:  # Our Report tells our `Lock` which lock the pool uses.
         state.report_due = state.now
     if state.role is Role.ELECTION:
         to_passive(rules, state, Cause.FOLLOWS, event)
@@ -208,7 +234,7 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
         state.emit(event)
     if is_vote_embargoed(rules, state, state.now):
         marks.store_without_promise(state, alive)
-        # It may have voted for a later candidate and forgotten it: its ack must not count.
+        # We may have voted for a later candidate and forgotten it, so our ack must not count.
         answer_without_promise(rules, state, sender, alive)
         return
     ack = AliveAck(
@@ -219,8 +245,10 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
 
 
 def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> None:
-    """Others hear a leader: wait for it as long as the member that heard it itself. The report
-    grows older from member to member, so that nobody keeps a dead leader alive.
+    """Wait for a leader that a peer reports, until a lease after that leader was last heard.
+
+    The report says how long ago the leader was heard, and this time grows from member to member. So
+    reports cannot keep a dead leader alive.
     """
     leader = peer_state.leader
     if leader not in rules.peers or state.role in (Role.LEADER, Role.ELECTION):
@@ -235,12 +263,18 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
     if state.leader != leader:
         state.heard_at = LONG_AGO
     state.leader, state.term = leader, rumour.term
-    state.told_at = Millis(heard_at - rules.stall_ms)  # Minus the longest time on its way.
+    # `stall_ms` allows for the time that the report was on its way.
+    state.told_at = Millis(heard_at - rules.stall_ms)
     wait_again(state, patience)
 
 
 def is_useful_report(rules: Rules, state: State, rumour: Leadership, patience: Millis) -> bool:
-    """Mode none: a senior leader counts although we hear a junior one, which learns of it so."""
+    """Return whether a peer's report about a leader should change whom we wait for, or how long.
+
+    `patience` is the time until which the report would make us wait. In mode none, we switch to a
+    reported leader of higher priority even while we hear another leader. That other leader then
+    learns of its rival from our answers.
+    """
     if rules.counts_votes and rumour.term < state.term:
         return False
     if state.leader is None or state.leader == rumour.leader or not leader_lives(state, state.now):

@@ -1,10 +1,12 @@
-"""`hadelect drain` keeps a member from leading, but two drains never leave the pool without one.
+"""This module carries out `hadelect drain`, which keeps a head node from leading.
 
-1. A leader decides at once, by what the others have reported. It hands over first.
+Two drains at the same moment must not leave the pool without a leader.
+
+1. A leader decides at once, from what the others have reported. It hands over before it answers.
 2. A standby first reports that it is drained, and asks the other head nodes for their state. It
    decides when all that it reaches have answered, or after one lease.
-3. So if two members are drained at the same moment, at least one of them learns of the other before
-   it decides. That one refuses if no third member could lead.
+3. So if two head nodes are drained at the same moment, at least one of them learns of the other
+   before it decides. That one refuses if no third head node could lead.
 """
 
 from hadelect.core.effects import Send
@@ -32,6 +34,11 @@ FORCE = "--force leaves the pool without a leader"
 
 
 def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
+    """Handle an operator's order to drain or undrain this member.
+
+    The order is carried out or refused at once, except on a standby, which asks the other head
+    nodes first.
+    """
     if state.draining is not None:
         busy = f"another drain of {rules.me} is under way: type this again"
         state.answer(asked.id, busy, ok=False)
@@ -46,7 +53,10 @@ def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
 
 
 def carry_out(rules: Rules, state: Draft, asked: Drain) -> None:
-    """Write the setting to disk. A leader answers when it has handed over."""
+    """Store that this member is drained or undrained, and answer the operator.
+
+    A leader that is drained begins to hand over, and answers only when it has resigned.
+    """
     why = shortened(asked.because, LONGEST_STORED_REASON) if asked.drained else ""
     state.persist(replace(state.record, drained=asked.drained, drained_because=why))
     state.report_due = state.now
@@ -68,7 +78,7 @@ def end_candidacy(rules: Rules, state: Draft) -> None:
 
 
 def refusal_of_leader(rules: Rules, state: State) -> str:
-    """Return why a leader cannot be drained, or "" if it can."""
+    """Return why this leader cannot be drained now, or "" if it can."""
     if to := successor(rules, state):
         unable = resign.unable_successor(state, to, override="drain --force")
         return resign.move_refusal(rules, state, to) or unable
@@ -84,7 +94,10 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
 
 
 def ask_others(rules: Rules, state: Draft, asked: Drain) -> None:
-    """From here on this member reports that it is drained, and does not stand."""
+    """Ask the other head nodes for fresh reports, before this standby decides about its drain.
+
+    Until the decision, this member reports that it is drained, and does not become a candidate.
+    """
     heads = tuple([peer.name for peer in head_nodes_in_reach(rules, state)])
     state.draining = PendingDrain(asked, state.now, heads)
     end_candidacy(rules, state)
@@ -103,12 +116,18 @@ def on_state_reply(state: Draft, sender: Name, reply: StateReply) -> None:
 
 
 def due(rules: Rules, pending: PendingDrain) -> Millis:
-    """Return when to decide without all answers. A member of an earlier release gives none."""
+    """Return when a standby decides about its drain even if some head nodes have not answered.
+
+    A head node of an earlier release never answers.
+    """
     return Millis(pending.since + rules.lease_ms)
 
 
 def go_on(rules: Rules, state: Draft, pending: PendingDrain) -> None:
-    """Decide if the answers are there; this is called after every event."""
+    """Carry out or refuse a standby's drain, once the other head nodes have answered or time is up.
+
+    This is called after every event while the drain waits.
+    """
     if pending.waits_for and state.now < due(rules, pending) and not state.ending:
         return
     state.draining, state.report_due = None, state.now
@@ -119,7 +138,7 @@ def go_on(rules: Rules, state: Draft, pending: PendingDrain) -> None:
 
 
 def refusal_of_standby(rules: Rules, state: State) -> str:
-    """Return why this drain would take the last member that could lead, or "" if it would not."""
+    """Return why no member could lead if this standby were drained, or "" if one could."""
     if rules.hold and rules.holds:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     is_led_afar = state.leader not in reached(rules, state, state.now)
@@ -142,10 +161,11 @@ def head_nodes_in_reach(rules: Rules, state: State) -> list[PeerView]:
 
 
 def is_leaving(peer: PeerView) -> bool:
-    """Return whether this peer is drained, or leads and needs a successor, as at a SIGTERM."""
+    """Return whether this peer is drained, or is a leader that must leave, as after SIGTERM."""
     says = peer.peer_state
     return says is not None and (says.drained or (says.role is Role.LEADER and says.declines))
 
 
 def could_lead(rules: Rules, state: State, peer: PeerView) -> bool:
+    """Return whether this peer leads, or could become the leader now."""
     return leads(rules, peer, state.now) or is_candidate_peer(rules, peer, state.now)

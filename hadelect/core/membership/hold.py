@@ -1,21 +1,26 @@
-"""A held pool: one member keeps the scheduler, and nobody else may lead.
+"""This module begins and ends a hold, which is a `hadelect pause` or a `hadelect disable`.
 
-`hadelect pause` is for work on the scheduler or the network, `hadelect disable` for a time without
-high availability.
+During a hold, one member (the holder) keeps the scheduler, and no other member may lead. `pause` is
+for work on the scheduler or the network. `disable` is for a time without high availability.
 
 1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have it
-   on disk, but for those that the operator calls lost; these must be too few to elect anybody. A
-   member that knows of it does not stand, and refuses candidates that do not know of it.
-2. Without a time limit, only the holder's vote counts. So the hold begins and ends like any change
-   of the voters' list, and the holder leads whatever the network does, after a restart, too.
-3. With a time limit, the hold is one long lease. The holder needs no acks for that time, counted
-   from before it told anybody. The others wait a fifth longer, counted from when they heard of it.
-   After a reboot they wait anew, and the holder needs acks. Every election needs the usual votes.
-4. The holder never resigns because its scheduler fails. Paused, it does not restart it either.
-5. Only the holder ends its hold early. If its machine is gone for good, an operator vouches for it.
-6. The end of a hold has a higher number than the hold, and stays the newer value: a holder takes
-   every newer one, and writes none unless the usual voters answer.
-7. If nobody can be elected, the member that is to keep the scheduler begins a `disable` itself.
+   on disk, except those that the operator calls lost. The lost ones must be too few to elect a
+   leader. A member that knows of the hold does not become a candidate, and refuses candidates that
+   do not know of it.
+2. In a hold without a time limit, only the holder's vote counts. So the hold begins and ends like
+   any change of the voters' list. The holder leads whatever the network does, even after a restart.
+3. A hold with a time limit is one long lease. The holder needs no acks for that time, counted from
+   before it told anybody. The others wait a fifth longer, counted from when they heard of the hold.
+   After a reboot, such a member begins its wait again, and a holder needs acks. Every election
+   needs the usual votes.
+4. The holder never resigns because its scheduler fails. In a pause, it does not restart the
+   scheduler either.
+5. Only the holder ends its hold early. If the holder's machine is gone for good, an operator must
+   vouch for that.
+6. The configuration that ends a hold has a higher number than the hold, and stays the newer one.
+   The reason is that a holder takes every newer configuration, and writes none unless the usual
+   voters answer.
+7. If no leader can be elected, the member that shall keep the scheduler begins a `disable` itself.
 """
 
 from hadelect.core.events import HoldPool
@@ -57,7 +62,11 @@ NOT_HELD = "the pool is neither paused nor disabled"
 
 
 def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
-    """The answer comes when all that count have it on disk, or cannot be reached."""
+    """Handle an operator's order to begin or to end a pause or disable.
+
+    A refusal or a dry run is answered at once, and so is an end without the lost holder. Otherwise
+    the answer comes when the voters have stored the change, or when the change has failed.
+    """
     config, leading, hold = state.record.config, state.leading, asked.hold
     refusal = refusal_to_hold(rules, state, asked)
     if refusal or config is None:
@@ -76,10 +85,15 @@ def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
 
 
 def in_words(hold: Hold | None) -> str:
+    """Return a sentence about this pause or disable, or about its end if `hold` is None."""
     return held(hold) if hold else "others may lead again"
 
 
 def with_hold(state: State, config: PoolConfig, hold: Hold | None) -> PoolSettings:
+    """Return the pool's settings with this pause or disable, whose time begins to run now.
+
+    If `hold` is None, return the settings without a pause or disable.
+    """
     return replace(config.now, hold=hold and replace(hold, asked_at=state.now))
 
 
@@ -91,7 +105,7 @@ def without_hold(settings: PoolSettings) -> PoolSettings:
 
 
 def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
-    """Empty = it may be done."""
+    """Return why an order to begin or end a pause or disable is refused, or "" if it is not."""
     hold, leader = asked.hold, state.leader if leader_lives(state, state.now) else None
     if asked.lost is not None:
         return refusal_for_the_lost(rules, state, asked)
@@ -105,13 +119,18 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
 
 
 def refusal_of_leader(rules: Rules, state: State) -> str:
+    """Return why this leader can neither begin nor end a pause or disable now, or "" if it can."""
     if state.leaving is not None:
         return f"the leader is leaving: {state.leaving.because}"
     return state.fitness.store or change_under_way(rules, state)
 
 
 def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
-    """A dry run may name another holder than the leader, which would hand over to it first."""
+    """Return why this leader cannot begin the pause or disable `hold`, or "" if it can.
+
+    Only a dry run may keep the scheduler on another member than the leader. The leader would have
+    to hand over to that member first.
+    """
     if rules.hold:
         return f"{held(rules.hold)} already"
     if hold.holder != rules.me and not (asked.dry_run and hold.holder in rules.others):
@@ -126,7 +145,11 @@ def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) ->
 
 
 def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name]) -> str:
-    """Members that return without the hold must not be able to elect one of them."""
+    """Return why a pause or disable cannot begin without the `absent` members, or "" if it can.
+
+    `there` are the members that answer. If the absent members return and know nothing of the pause
+    or disable, they must not be able to elect a leader.
+    """
     for name in absent:
         if name not in rules.voters:
             return stranger(name)
@@ -145,6 +168,10 @@ def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name])
 
 
 def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
+    """Return the text that refuses a pause or disable because these voters do not answer.
+
+    Return "" if `silent` is empty.
+    """
     if not silent:
         return ""
     remedy = f"start it, or `{HADELECT} member remove` it"
@@ -158,6 +185,7 @@ def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
 
 
 def refusal_to_end(rules: Rules, state: State) -> str:
+    """Return why this leader cannot end the pause or disable now, or "" if it can."""
     if rules.hold is None:
         return NOT_HELD
     if state.fitness.foreign and is_idle(state):
@@ -166,6 +194,11 @@ def refusal_to_end(rules: Rules, state: State) -> str:
 
 
 def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
+    """Return why a pause or disable cannot be ended without its holder, or "" if it can.
+
+    The operator has said that the holder, which keeps the scheduler, is lost. The order is refused
+    if there is any sign that the holder may still run.
+    """
     hold = rules.hold
     if hold is None:
         return NOT_HELD
@@ -175,13 +208,14 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
         return f"{hold.holder} is heard, it is not lost: type `{end_of(hold)}`"
     if left := may_still_run_ms(state, (hold.holder,)):
         return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
-    # The hold may have ended while this member was cut off: then it must not overrule the pool.
+    # The hold may have ended while this member was cut off. It must not overrule the pool then.
     if leader_lives(state, state.now):
         return f"others hear that {state.leader} leads: look at `{HADELECT} status`"
     return too_few_confirm(rules, state, rules.voters)
 
 
 def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple[Name, ...]) -> str:
+    """Return why this member cannot begin a `disable` while nobody leads, or "" if it can."""
     config = state.record.config
     if config is None:
         return f"the pool has had no leader yet: see `{HADELECT} status`"
@@ -197,7 +231,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
     usual = with_config(rules, config)
     if usual.has_majority(there):
         return f"a leader can be elected: type this again when `{HADELECT} status` shows one"
-    if rules.voters[0] in absent:  # Else both halves of a split network could do it.
+    if rules.voters[0] in absent:  # Otherwise both halves of a split network could do this.
         first = rules.voters[0]
         return f"without a leader, only the half with {first} may do this: {force_without(absent)}"
     if left := absent and may_still_run_ms(state, absent):
@@ -210,19 +244,24 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
     return obstacle(alone, state, state.now)
 
 
-# --- A `disable` where nobody can be elected ---
+# --- A `disable` where no leader can be elected ---
 #
-# The file server is gone, or half of the voters are. The member writes the two steps of the change
-# itself, under a new term. Between them, each member that is not lost must have the first step on
-# disk, and run nothing: from then on none of them stands.
+# This is needed when the file server is gone, or half of the voters are. The member writes the two
+# steps of the change itself, under a new term. Between the steps, each member that is not lost must
+# have the first step on disk, and must run no scheduler. From then on, none of these members
+# becomes a candidate.
 
 
 def required_voters(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
+    """Return the other voters that must store a `disable` that begins without a leader."""
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
 def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
-    """Whether a member runs nothing, and backs nobody."""
+    """Return whether a peer reports that it runs no scheduler and follows no leader.
+
+    The peer must also have finished its start, and must hear none of the `absent` members.
+    """
     if (
         peer_state is None
         or peer_state.role is Role.PRE
@@ -234,13 +273,18 @@ def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
 
 
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
-    """If this member was interrupted between the two steps, it may begin again."""
+    """Return the configuration as it was before this member's own half-finished `disable`.
+
+    So a member that was interrupted between the two steps can begin again. Any other configuration
+    is returned unchanged.
+    """
     if rules.holds and config.before and not config.before.hold:
         return replace(config, now=config.before, before=None)
     return config
 
 
 def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
+    """Write the first of the two steps of a `disable` while nobody leads, and tell all peers."""
     term, config = next_own_term(rules, state, state.now), without_beginning(rules, config)
     first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
     state.leaderless = LeaderlessHold(asked.id, first, asked.absent, state.now)
@@ -249,13 +293,18 @@ def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: 
 
 
 def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
+    """Note that `sender` has stored the first step of a `disable` that we began with no leader."""
     begun = state.leaderless
     if begun is not None and word.id == begun.config.id and sender not in begun.holders:
         state.leaderless = replace(begun, holders=(*begun.holders, sender))
 
 
 def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
-    """Write the second step when all have the first one, or take that back."""
+    """Complete a `disable` that began with no leader, once the voters have its first step.
+
+    If they do not have it within two leases, take the `disable` back. In both cases, answer the
+    operator.
+    """
     first = begun.config
     assert first.before is not None
     missing = [
@@ -279,16 +328,20 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_first_step(state: State, begun: LeaderlessHold, name: Name) -> bool:
+    """Return whether the peer `name` has stored the first step of our `disable`.
+
+    The peer must also report that it runs no scheduler and follows no leader.
+    """
     peer_state = state.peer(name).peer_state
     knows = peer_state is not None and peer_state.config == begun.config.id
     return name in begun.holders and knows and is_at_rest(peer_state, begun.absent)
 
 
-# --- Ends that no holder writes ---
+# --- How a hold ends if its holder does not end it ---
 
 
 def tick(rules: Rules, state: Draft) -> None:
-    """The time of another member's hold is over, and that member is not there to end it."""
+    """Stop obeying a pause or disable whose time limit is over, if no leader is there to end it."""
     hold, record = rules.hold, state.record
     if hold is None or not 0 < record.held_until <= state.now or leader_lives(state, state.now):
         return
@@ -297,7 +350,7 @@ def tick(rules: Rules, state: Draft) -> None:
 
 
 def end_expired(state: Draft) -> None:
-    """A leader that has waited out a hold takes it out of the agreed configuration."""
+    """Have this leader remove a pause or disable that has run out from the agreed configuration."""
     leading, config = state.leading, state.record.config
     if leading is None or leading.change or config is None or config.now.hold is None:
         return
@@ -306,7 +359,10 @@ def end_expired(state: Draft) -> None:
 
 
 def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """The holder cannot end it any more. If it lives after all, two run: the operator vouches."""
+    """End a pause or disable in place of the lost member that kept the scheduler.
+
+    If that member is alive after all, two schedulers may run. The operator vouches that it is not.
+    """
     term = next_own_term(rules, state, state.now)
     before = without_hold(config.before) if config.before else None
     impose(rules, state, PoolConfig(term, config.number + 1, without_hold(config.now), before))

@@ -1,14 +1,16 @@
-"""The mode (HAD_ARBITRATION) is agreed: one file cannot change it.
+"""This module lets the members agree on the mode (HAD_ARBITRATION), so one file cannot change it.
 
-Leaders of two modes need no common voter, so at most one mode may be confirmed in a pool.
+Leaders of two different modes need no common voter. So at most one mode may be confirmed in a pool.
 
-1. The record names the mode that is confirmed here. A member whose file names another one neither
-   leads nor votes.
-2. Once it meets a member of its new mode, it gives up the old one on its disk, and says so. A
-   member that was alone with a mistake has given up nothing: correct its file, and it goes on.
-3. The new mode is confirmed when all other voters say that they have no other one on their disks.
-4. From majority to none, the last members need not have restarted yet. If they answer and are fewer
-   than half, they can elect nobody: by 1, those that have left cannot simply come back.
+1. A member's record names the confirmed mode. If the member's file names another mode, the member
+   neither leads nor votes.
+2. Once that member meets a member of its new mode, it removes the old mode from its record, and
+   reports that. A member that was alone with a mistake in its file has removed nothing. When its
+   file is corrected, it goes on as before.
+3. The new mode is confirmed when all other voters report that their disks have no other mode.
+4. In a change from majority to none, the last members need not have restarted yet. If they answer
+   and are fewer than half, they can elect nobody. By rule 1, the members that have left the old
+   mode cannot simply return to it.
 """
 
 from hadelect.core.frozen import replace
@@ -20,7 +22,10 @@ from hadelect.core.vocabulary import NO_MODE, Role, Rules
 
 
 def go_on(rules: Rules, state: Draft) -> None:
-    """The next step of a change; called after every event."""
+    """Take the next step of a change of the mode, if one is under way.
+
+    This is called after every event.
+    """
     if mode_is_confirmed(rules, state):
         return
     mode = rules.identity.arbitration.value
@@ -33,7 +38,10 @@ def go_on(rules: Rules, state: Draft) -> None:
 
 
 def on_incompatible_peer(rules: Rules, state: Draft, hello: Hello) -> None:
-    """A member with an empty disk learns the mode of its pool from the leader."""
+    """Store the mode of our pool's leader, if that mode differs from ours and our record has none.
+
+    So a member with an empty disk and a wrong file cannot begin to use its own mode.
+    """
     theirs = hello.identity
     is_ours = theirs.pool == rules.identity.pool and hello.role is Role.LEADER
     if not state.record.mode and is_ours and theirs.arbitration is not rules.identity.arbitration:
@@ -41,5 +49,6 @@ def on_incompatible_peer(rules: Rules, state: Draft, hello: Hello) -> None:
 
 
 def write(state: Draft, mode: str) -> None:
+    """Write `mode` into this member's record on disk, and tell the peers at once."""
     state.mode_serial = state.persist(replace(state.record, mode=mode))
     state.report_due = state.now

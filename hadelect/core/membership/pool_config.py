@@ -1,20 +1,23 @@
-"""The agreed configuration: the voters' lists and the lease, the same on all members.
+"""This module manages the agreed configuration: the member lists and the lease that all share.
 
-It is one numbered value, which only leaders write. A file only proposes: it counts until the pool
-has had its first leader. This is Raft's joint consensus for a single value.
+The agreed configuration is one numbered value, which only leaders write. A member's own file is in
+force only until the pool has had its first leader. After that, a file only makes proposals. The
+method is Raft's joint consensus, for a single value.
 
-1. Of two values the one with the higher (term, number) is newer. Everybody takes a newer one from a
-   member of its own list, and writes it to disk.
-2. A change takes two writes: the new settings beside the old ones, then the new ones alone. While
-   both hold, a majority of each list must vote for a candidate, and must ack a leader's Alive.
-3. A leader first offers a value. It takes it itself, and only then goes on, once a majority of each
-   list in it has it on disk, and has promised this leader as much time as it counts on now. So a
-   change never ends a scheduler, and the old lists are not needed any more when they go.
-4. Before a change, a leader offers what it found in its own term: this makes the offers of earlier
-   leaders older, which somebody may still have on disk.
-5. A voter refuses a candidate with an older value than its own.
-6. Who is only in the old lists votes as long as these hold, but never leads.
-7. Mode none: all members that the leader reaches must have the value, not a majority.
+1. Of two values, the one with the higher (term, number) is newer. A member takes a newer value from
+   any member of its own list, and writes it to disk.
+2. A change takes two writes: first the new settings beside the old ones, then the new ones alone.
+   While both are in force, a majority of each list must vote for a candidate, and must ack a
+   leader's Alive.
+3. A leader first offers a value. It takes the value itself, and goes on, only when a majority of
+   each list in the value has it on disk. These majorities must also have promised as much time as
+   the leader relies on now. So a change never ends a scheduler, and the old lists are not needed
+   any more when they are removed.
+4. Before a change, a leader offers the present value again under its own term. That makes the
+   offers of earlier leaders older, which some member may still have on disk.
+5. A voter refuses a candidate that has an older value than the voter's.
+6. A member that is only in the old lists votes as long as these are in force, but never leads.
+7. In mode none, all members that the leader reaches must have the value, instead of a majority.
 """
 
 from collections.abc import Iterable
@@ -73,7 +76,10 @@ from hadelect.core.vocabulary import (
 
 
 def rules_in_force(own: Rules, state: State) -> Rules:
-    """`own`: the rules of this member's file."""
+    """Return the rules that this member obeys now: its own file, with the pool's agreed settings.
+
+    `own` are the rules of the file alone.
+    """
     offer = state.leading.offer if state.leading else None
     if state.record.config is None and offer is None:
         return own
@@ -81,12 +87,13 @@ def rules_in_force(own: Rules, state: State) -> Rules:
     if offer is not None:
         guests = offer.config.now.voters
     elif state.started_without_record or state.leader is None:
-        guests = own.voters  # Those in the file may know a newer value, or lead already.
+        guests = own.voters  # Members in our file may know a newer value, or may lead already.
     return with_config(own, state.record.config, guests, expired=state.record.hold_expired)
 
 
-# Every event asks for the rules. To hash such values would take longer than to handle the event, so
-# results are known by the identity of what they were made of, which they keep alive.
+# Every event needs the rules in force, so they are cached. Hashing the inputs would take longer
+# than handling the event. So the key has the `id()` of the inputs, and each entry holds its inputs,
+# so that these ids are not reused.
 _known: dict[tuple[int, int, tuple[Name, ...], bool], tuple[Rules, PoolConfig | None, Rules]] = {}
 MOST_KNOWN = 256
 
@@ -94,7 +101,11 @@ MOST_KNOWN = 256
 def with_config(
     own: Rules, config: PoolConfig | None, guests: tuple[Name, ...] = (), *, expired: bool = False
 ) -> Rules:
-    """The rules of a member's file, with what the pool has agreed on. `expired`: of its hold."""
+    """Return the rules of a member's file, with the lists and the lease of `config` put in.
+
+    `guests` are names to talk to besides the voters. With `expired`, a pause or disable in `config`
+    is left out, because its time limit is over. The result is cached.
+    """
     key = (id(own), id(config), guests, expired)
     found = _known.get(key)
     if found is None:
@@ -106,7 +117,11 @@ def with_config(
 
 
 def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]) -> Rules:
-    """`guests`: names to talk to besides the voters."""
+    """Return the rules of a member's file with the lists and the lease of `config`, uncached.
+
+    `guests` are names to talk to besides the voters. A member that is being removed is listed as a
+    witness.
+    """
     now = config.now if config else settings_of(own)
     before = config.before if config else None
     leaving = tuple([name for name in before.voters if name not in now.voters]) if before else ()
@@ -122,23 +137,32 @@ def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]
 
 
 def electors(own: Rules, settings: PoolSettings) -> tuple[Name, ...]:
-    """Whose votes count with these settings."""
+    """Return the names whose votes count under these settings.
+
+    In a pause or disable without a time limit, that is only the member that keeps the scheduler.
+    Otherwise it is the lock in mode lock, and all members in the other modes.
+    """
     if settings.hold and not settings.hold.length_ms:
         return (settings.hold.holder,)
     return (LOCK,) if own.uses_lock else settings.voters
 
 
 def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
-    """The agreed lease. Heartbeat and margin fit the lease of the file: they are adapted."""
+    """Return the rules with this lease, and with heartbeat, margin and waits adapted to it.
+
+    The values in the member's file were chosen for the lease in that file, and may not fit.
+    """
     if lease_ms == rules.lease_ms:
         return rules
     margin = min(max(rules.margin_ms, lease_ms // 6), lease_ms // 2)
-    heartbeat = min(rules.heartbeat_ms, (lease_ms - margin) // 5)  # As the defaults have it.
+    # The default values have the same ratio.
+    heartbeat = min(rules.heartbeat_ms, (lease_ms - margin) // 5)
     timed = replace(rules, margin_ms=Millis(margin), heartbeat_ms=Millis(heartbeat))
     return with_short_waits(replace(timed, lease_ms=lease_ms))
 
 
 def settings_of(rules: Rules) -> PoolSettings:
+    """Return the part of these rules that all members must agree on."""
     term_offsets = rules.term_offsets or tuple(range(len(rules.voters)))
     members, witnesses = rules.identity.members, rules.identity.witnesses
     return PoolSettings(
@@ -149,7 +173,11 @@ def settings_of(rules: Rules) -> PoolSettings:
 def settings_with(
     config: PoolConfig, members: tuple[Name, ...], witnesses: tuple[Name, ...], lease_ms: Millis
 ) -> PoolSettings:
-    """Return the settings with these lists. A member that stays has the same seat as before."""
+    """Return the pool's settings, changed to these head nodes and witnesses and to this lease.
+
+    A member that stays keeps its term offset, and a new member gets a free one. A pause or disable
+    is dropped if the member that keeps the scheduler is removed.
+    """
     taken = dict(zip(config.now.voters, config.now.term_offsets, strict=True))
     for name in members + witnesses:
         if name not in taken:
@@ -162,12 +190,14 @@ def settings_with(
 
 
 def term_offset_for(name: Name, taken: list[int]) -> int:
-    """Return a free seat for a new member. The seat depends on the name, not on who has left.
+    """Return a term offset for a new member that is not among the `taken` ones.
 
-    A removed member may still use its seat: in mode none it leads on beyond a split. If a newcomer
-    got that seat, both would lead under one term, and give one number to two versions. So newcomers
-    sit in the upper half, away from the first members. Names that differ in one digit get different
-    seats, even if two sides of a split choose them.
+    A member's terms all have its term offset as their remainder by 64. The choice depends on the
+    name, and not on which members have left. A removed member may still use its offset, because in
+    mode none it can go on leading beyond a split. If a new member got that offset, both could lead
+    under one term, and give one number to two versions. So new members get offsets in the upper
+    half, away from the first members. Names that differ in one digit get different offsets, even if
+    two sides of a split choose them.
     """
     half = TERM_STRIDE // 2
     first = half + sum(name.encode()) % half
@@ -179,11 +209,14 @@ def id_of(config: PoolConfig | None) -> ConfigId:
     return config.id if config else NO_CONFIG
 
 
-# --- Everybody: take a newer value ---
+# --- Every member takes a newer value ---
 
 
 def hear_config(own: Rules, state: Draft, event: Event) -> None:
-    """Take the value in this event if it is newer than ours, before the event is handled."""
+    """If the event carries a newer agreed configuration than ours, put that configuration in force.
+
+    This is called before the event itself is handled.
+    """
     match event:
         case Received(sender, Hello() | OffersConfig() as message) if message.config:
             leads = isinstance(message, Hello) and message.role is Role.LEADER
@@ -195,8 +228,13 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
 
 
 def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
-    """`leads`: the sender is a leader. An elected leader makes the offers of earlier leaders older.
-    Any other newer value shows that its own is out of date, as after a restored backup.
+    """Take the agreed configuration that a peer has sent, if it is newer and belongs to our pool.
+
+    If we have it on disk already, confirm that to the sender. `leads` says that the sender is a
+    leader.
+
+    An elected leader ignores what an earlier leader has offered in vain. Any other newer
+    configuration shows that our own is out of date, for example after a restored backup.
     """
     leading, mine = state.leading, state.record.config
     if config.id == id_of(mine) and not wins_tie(own, config, mine):
@@ -207,38 +245,45 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
         return
     is_elected = leading and own.counts_votes and not rules_in_force(own, state).elects_itself
     if is_elected and not leads and config.term < state.term:
-        return  # An offer that came to nothing, which we make older (`next_offer`).
+        return  # An earlier leader offered this in vain. `next_offer` will make it older.
     if leading and leading.offer and is_own_offer(leading.offer.config, config):
-        return  # It counts once all have it.
-    # Example: cm1 removes cm2 and cm3. They hear it no more, so they now accept its clone, and tell
-    # that one that cm1 is a pool of one.
+        return  # We take our own offer only when enough peers have it.
+    # Example: cm1 removes cm2 and cm3. These two stop hearing cm1, so they accept a clone of cm1,
+    # and tell the clone that cm1 is a pool of one.
     state.may_be_clone = state.was_double and with_config(own, config).is_alone
     if not state.may_be_clone:
         take(own, state, sender, config)
 
 
 def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
-    """The present one, or the one that it takes back."""
+    """Return whether `config` is this leader's present offer, or the offer just before that one.
+
+    The offer before can come back from a peer while the leader is taking a change back.
+    """
     return config == offered or config.id == (offered.term, offered.number - 1)
 
 
 def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
-    """Mode none: two sides of a split can write different lists under one term and number.
+    """Return whether `config` replaces our own configuration although both have the same id.
 
-    Any order will do that both share. Without one, two leaders may refuse each other for ever.
+    In mode none, two sides of a split can write different lists under one term and number. Then the
+    list that sorts last wins. Without such a rule, two leaders could refuse each other for ever.
     """
     return not own.counts_votes and mine is not None and config.now.voters > mine.now.voters
 
 
 def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Put a newer value in force, and confirm it once it is on disk."""
+    """Put a peer's newer agreed configuration in force, and confirm it once it is on our disk.
+
+    A candidate withdraws. A leader steps down, except in mode none if it may still lead.
+    """
     old = rules_in_force(own, state)
     if old.counts_votes and may_have_known_others(old, state):
-        # As whoever starts without its last promise.
+        # We may have forgotten a promise to one of these members, so we must wait before we vote.
         state.embargo_until = Millis(state.started_at + promise_length(LONGEST_LEASE_MS))
     set_config(own, state, config)
     new = rules_in_force(own, state)
-    # Who is removed may not hear the leader, and hears nobody else from now on.
+    # Tell the removed members now. They may not hear the leader, and will hear nobody else.
     state.send([name for name in old.peers if name not in new.peers], OffersConfig(config))
     write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
@@ -254,13 +299,17 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
-    """A member that becomes the primary by a change or a reload lets the present leader stay."""
+    """Let the present leader stay if a reload or a new member list has made us the primary."""
     if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
         state.spares, state.ask_at = state.leader, None
 
 
 def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Mode none: this leader changes a list that no longer counts. Only a new lease still fits."""
+    """Adapt this leader's unfinished change to the newer configuration that `sender` has brought.
+
+    An operator's order is refused, because it was meant for the old list. Any other change keeps
+    only its lease. This matters in mode none, where the leader may stay.
+    """
     leading = state.leading
     change = leading.change if leading else None
     if leading is None or change is None:
@@ -275,10 +324,12 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
-    """Whether `sender` can speak for our pool: another one may list this member by mistake.
+    """Return whether the configuration that `sender` has sent belongs to our pool.
 
-    Mode none: after a split, a member that one side has removed may have the newer value. If nobody
-    of our list answers, all others may have been replaced while this member was off.
+    Another pool may list this member by mistake, so a sender outside our agreed list is believed
+    only in special cases. In mode none, a member that one side of a split has removed may have the
+    newer configuration. And if nobody in our list answers, all other members may have been replaced
+    while this member was off.
     """
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
@@ -289,7 +340,8 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
     ):
         return True
     if rules.me not in config.now.voters:
-        return False  # It may have left us long ago, and our file still names it.
+        # The sender may have left our pool long ago, although our file still names it.
+        return False
     if in_file or mine is None or may_have_known_others(rules, state):
         return True
     has_listened = state.now >= state.started_at + rules.lease_ms // 2
@@ -298,28 +350,44 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
 
 
 def may_have_known_others(rules: Rules, state: State) -> bool:
-    """Whether a member that needs nobody may have had others: its disk may be an older one."""
+    """Return whether a member that needs no votes may have forgotten its former peers.
+
+    That is possible if its record was missing at the start, or may be an old one.
+    """
     return (not rules.peers or rules.elects_itself) and state.record.started_without_record
 
 
 def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
-    """Put it into the record, and know the peers that are in it. `write_config` must follow."""
+    """Put `config` into the record in memory, and update our peers to match its lists.
+
+    The caller must then call `write_config`.
+    """
     record = with_hold_time(own.me, state.record, config, state.now)
-    owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))  # It may be acked meanwhile.
+    # An ack may promise the old agreed lease before this record has reached the disk.
+    owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))
     mode = record.mode or own.identity.arbitration.value
     state.record = replace(record, config=config, longest_lease_ms=owed, mode=mode)
     if own.replicates and state.replica is None and own.me in config.now.members:
-        state.replica = UNKNOWN_YET  # It was a witness, which has no state.
+        state.replica = UNKNOWN_YET  # This member was a witness, which has no copy of the state.
     update_peers(own, state)
 
 
 def write_config(state: Draft, *then: Send) -> None:
-    """Until this write has ended, the value is not confirmed and no next one is offered."""
+    """Write the record with a new agreed configuration to disk, and then send the messages `then`.
+
+    Until the write has ended, this member does not confirm the configuration, and offers no next
+    one.
+    """
     state.config_serial = state.persist(state.record, *then)
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
-    """Begin to count the time of a new hold. A holder gives its time back before its hold ends."""
+    """Return the record with the end time of the pause or disable in `config`.
+
+    The time of a new pause or disable begins to run now. The member that keeps the scheduler gives
+    up its remaining time with the first write that ends the pause or disable, before any other
+    member may lead.
+    """
     hold = config.hold
     if hold != (record.config.hold if record.config else None):
         return replace(record, held_until=waits_until(me, hold, now), hold_expired=False)
@@ -329,15 +397,21 @@ def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) ->
 
 
 def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
-    """Others wait a fifth longer than the holder counts: two clocks may be slewed apart."""
+    """Return until when this member must not lead because of a pause or disable with a time limit.
+
+    Return 0 if there is no time limit, or if this member keeps the scheduler. The wait is a fifth
+    longer than the limit, because two clocks may be slewed in opposite directions.
+    """
     if hold is None or hold.holder == me or not hold.length_ms:
         return Millis(0)
     return Millis(now + hold.length_ms * 6 // 5)
 
 
 def update_peers(own: Rules, state: Draft) -> None:
-    """Peers come and go with the list, the leader, an offer and a new file. Keep what is known of
-    those that stay. A leader that is leaving forgets a successor that is no member any more.
+    """Make `state.peers` match the peers of the rules in force, and keep what we know of each.
+
+    The peers can change with the agreed list, with the leader, with an offer and with a reload. A
+    leader that resigns forgets a successor that is not a peer any more.
     """
     names = rules_in_force(own, state).peers
     if names != tuple([peer.name for peer in state.peers]):
@@ -348,7 +422,7 @@ def update_peers(own: Rules, state: Draft) -> None:
 
 
 def in_words(config: PoolConfig) -> str:
-    """For log and history."""
+    """Return the agreed configuration as one line of text for the log, the history and answers."""
     now = config.now
     names = " ".join(now.members) + "".join(f" {name} (witness)" for name in now.witnesses)
     way = " (the change is under way)" if config.before else ""
@@ -357,13 +431,16 @@ def in_words(config: PoolConfig) -> str:
 
 
 def fields_of(config: PoolConfig) -> dict[str, str]:
-    """For a log event. `paused_on`: who keeps the scheduler in a pause; empty = there is none."""
+    """Return the fields with which a log event describes this agreed configuration.
+
+    `paused_on` names the member that keeps the scheduler in a pause. It is "" if there is no pause.
+    """
     hold = config.now.hold
     return {"config": in_words(config), "paused_on": hold.holder if hold and hold.is_pause else ""}
 
 
 def tell_newer(state: Draft, sender: Name, peer_state: PeerState) -> None:
-    """A peer that knows an older value gets ours."""
+    """Send our agreed configuration to a peer that has reported an older one."""
     mine = state.record.config
     if mine is not None and peer_state.config < mine.id and state.peer(sender).agrees:
         state.do(Send(sender, OffersConfig(mine)))
@@ -373,14 +450,20 @@ def tell_newer(state: Draft, sender: Name, peer_state: PeerState) -> None:
 
 
 def lease_proposal_at_start(found: Record | None, lease_ms: Millis) -> LeaseProposal | None:
-    """A start with a changed file counts as a reload."""
+    """Return a proposal for a new lease, if the lease in our file has changed since the last run.
+
+    Otherwise return None. So a restart with a changed file has the same effect as a reload.
+    """
     if found is None or found.config is None or found.file_lease_ms in (0, lease_ms):
         return None
     return LeaseProposal(lease_ms, found.config.now.lease_ms)
 
 
 def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
-    """A reload: `own` and `new` are the rules of the old and of the new file."""
+    """Propose a new lease to the pool, if a reload has changed the lease in this member's file.
+
+    `own` are the rules of the old file, and `new` those of the new file.
+    """
     if new.lease_ms == own.lease_ms:
         return
     state.record = replace(state.record, file_lease_ms=new.lease_ms)
@@ -389,7 +472,10 @@ def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
 
 
 def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
-    """Tell the leader, until the pool has this lease or another new one."""
+    """Ask the leader again and again for the new lease in our file, until the pool's lease changes.
+
+    If this member leads, it begins the change itself as soon as it can.
+    """
     config, leading = state.record.config, state.leading
     word = ProposesLease(
         proposal.lease_ms, f"HAD_LEASE_DURATION has changed in the file of {own.me}"
@@ -403,7 +489,7 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
     elif leading is not None:
         rules = rules_in_force(own, state)
         if may_begin_change(rules, state):
-            state.lease_proposal = None  # One change after the other: now it is its turn.
+            state.lease_proposal = None  # No other change is under way, so this one begins now.
             on_proposed_lease(rules, state, word)
     elif state.leader is not None and state.now - proposal.told_at >= own.heartbeat_ms:
         state.lease_proposal = replace(proposal, told_at=state.now)
@@ -411,11 +497,13 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 
 def may_begin_change(rules: Rules, state: State) -> bool:
+    """Return whether this leader may begin a change of the agreed configuration now."""
     hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
     return not (hindrance or upgrade_refusal(state.peers))
 
 
 def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:
+    """Begin to change the pool's lease to the proposed one, if we lead and may do so now."""
     leading, config = state.leading, state.record.config
     if leading is None or config is None or not may_begin_change(rules, state):
         return
@@ -429,7 +517,10 @@ def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> No
 
 
 def on_change(rules: Rules, state: Draft, asked: ChangePool) -> None:
-    """The answer comes when the change is over, or has failed."""
+    """Begin the change of the members that an operator has ordered, or answer why it is refused.
+
+    If the change begins, the operator gets the answer when it is complete or has failed.
+    """
     refusal = change_refusal(rules, state, asked)
     leading, config = state.leading, state.record.config
     if refusal or leading is None or config is None:
@@ -447,7 +538,7 @@ def on_change(rules: Rules, state: Draft, asked: ChangePool) -> None:
 
 
 def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
-    """Why this change is refused; empty = it may begin."""
+    """Return why an operator's change of the members is refused, or "" if it may begin."""
     leading, config, wanted = state.leading, state.record.config, asked.members + asked.witnesses
     if leading is None:
         return f"{rules.me} does not lead; ask {state.leader or 'the leader, once there is one'}"
@@ -475,7 +566,10 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
 
 
 def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
-    """Whether the change could not end, even if all new members answered; empty = it could."""
+    """Return a refusal if the `wanted` members would have no majority that answers, or else "".
+
+    `there` are the peers that we reach. New members are assumed to answer.
+    """
     silent = [name for name in wanted if name in rules.others and name not in there]
     if rules.identity.arbitration is not Arbitration.MAJORITY or 2 * len(silent) < len(wanted):
         return ""
@@ -483,15 +577,21 @@ def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ..
 
 
 def may_be_outdated(rules: Rules, state: State, staying: tuple[Name, ...]) -> str:
-    """Why a holder writes no value; empty = it may. Its hold may have ended, and what it writes
-    would be newer than that end. `staying`: the voters after the change.
+    """Return why a member that leads without votes may not write a configuration now, or "".
+
+    Such a member leads because of a pause or disable, which the others may have ended without it. A
+    configuration that it wrote would then overrule that end. So a majority of `staying`, the voters
+    after the change, must answer first.
     """
     voters = tuple([name for name in rules.voters if name in staying])
     return too_few_confirm(rules, state, voters) if rules.elects_itself else ""
 
 
 def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str:
-    """Empty if the lock, or a majority of these voters, answers and knows no newer value."""
+    """Return a refusal unless most of `voters` answer and have no newer configuration than we.
+
+    In mode lock, the lock must answer instead. Return "" if that is so, and always in mode none.
+    """
     mine = id_of(state.record.config)
     there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
     agree = {rules.me, *(p.name for p in there if p.peer_state and p.peer_state.config <= mine)}
@@ -506,7 +606,10 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
 
 
 def change_under_way(rules: Rules, state: State) -> str:
-    """What an earlier change waits for; "" = there is none."""
+    """Return a sentence that says what this leader's unfinished change is waiting for.
+
+    Return "" if no change of the agreed configuration is under way.
+    """
     leading, config = state.leading, state.record.config
     assert leading is not None
     if config is not None and leading.change is None and config.before is None:
@@ -517,7 +620,10 @@ def change_under_way(rules: Rules, state: State) -> str:
 
 
 def upgrade_refusal(peers: Iterable[PeerView]) -> str:
-    """Which of them are of the first release: it knows no change; empty = none."""
+    """Return a refusal that names the peers whose release cannot store a change, or "" for none.
+
+    Only the first release has no agreed configuration.
+    """
     old = [f"{peer.name} runs hadelect {peer.version}" for peer in peers if not peer.agrees]
     return f"{', '.join(old)}: upgrade it first" if old else ""
 
@@ -526,7 +632,11 @@ def upgrade_refusal(peers: Iterable[PeerView]) -> str:
 
 
 def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
-    """Go on without them. If they live after all, two pools run: the operator vouches."""
+    """Remove the lost members from the pool without a majority, as `member force` has ordered.
+
+    If these members are alive after all, there are two pools. The operator vouches that they are
+    not.
+    """
     if refusal := force_refusal(rules, state, asked):
         state.answer(asked.id, refusal, ok=False)
         return
@@ -545,13 +655,17 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
 
 
 def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
-    """Write a value that no leader has offered, then tell all peers."""
+    """Write an agreed configuration without any vote on it, and then send it to all peers."""
     set_config(rules, state, config)
     write_config(state, *[Send(peer.name, OffersConfig(config)) for peer in state.peers])
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
-    """It also helps a member that waits for them to confirm its mode, and one that was removed."""
+    """Return why `member force` is refused on this member, or "" if it may remove the lost members.
+
+    The order is for a pool that has lost its majority. It also helps a member that waits for lost
+    members to confirm its mode, and a member that was removed.
+    """
     now = state.now
     if state.role is Role.LEADER or leader_lives(state, now):
         return f"{state.leader} leads: use `{HADELECT} member remove`"
@@ -578,18 +692,18 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
     return ""
 
 
-# --- The leader: offer the next value, take it once enough others have it ---
+# --- The leader offers the next value, and takes it once enough others have it ---
 
 
 def offer_to(state: Draft, newcomer: Name) -> None:
-    """Its connection is new: it has not heard what the leader offers."""
+    """Send the configuration that this leader is offering to a peer that has just connected."""
     offer = state.leading.offer if state.leading else None
     if offer is not None and newcomer not in offer.holders:
         state.do(Send(newcomer, OffersConfig(offer.config)))
 
 
 def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
-    """A peer has this value on its disk."""
+    """Note that `sender` has stored the configuration that this leader is offering."""
     leading = state.leading
     if leading is None or leading.offer is None or held.id != leading.offer.config.id:
         return
@@ -598,7 +712,7 @@ def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
 
 
 def go_on(own: Rules, state: Draft) -> None:
-    """The next step of a change; called after every event."""
+    """Take the next step of a change of the agreed configuration. This runs after every event."""
     update_peers(own, state)
     if state.lease_proposal is not None:
         propose_lease(own, state, state.lease_proposal)
@@ -612,7 +726,8 @@ def go_on(own: Rules, state: Draft) -> None:
         if offered := next_offer(own, state, leading.change):
             make_offer(own, state, offered)
     elif leading.offer.config.id <= id_of(state.record.config):
-        state.leading = replace(leading, offer=None)  # Another leader's is newer.
+        # We have taken a newer one from another leader.
+        state.leading = replace(leading, offer=None)
         update_peers(own, state)
     elif is_accepted(own, state, leading.offer):
         adopt(own, state, leading.offer)
@@ -621,6 +736,11 @@ def go_on(own: Rules, state: Draft) -> None:
 
 
 def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolConfig | None:
+    """Return the configuration that this leader should offer next, or None if there is none now.
+
+    That is the pool's first configuration, or the present one under our own term, or one of the two
+    steps of a change.
+    """
     config = state.record.config
     if config is None:
         return PoolConfig(state.term, 1, settings_of(own))
@@ -631,20 +751,21 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
     staying = change.settings if change else config.now
     if may_be_outdated(rules_in_force(own, state), state, staying.voters):
         return None
-    mine = Term(max(state.term, config.term))  # Mode none: another leader's may be higher.
+    mine = Term(max(state.term, config.term))  # In mode none, another leader's term may be higher.
     if config.term != mine:
         return replace(config, term=mine)
     if config.before is not None:
-        # A hold whose beginning was interrupted is dropped: some voter may lack it.
+        # A hold whose beginning was interrupted is dropped, because some voter may lack it.
         begins = config.now.hold and not config.before.hold
         is_dropped = begins and change is None and not state.record.held_until
         return PoolConfig(mine, config.number + 1, config.before if is_dropped else config.now)
-    assert change is not None  # A doubted value has an older term.
+    # If only a peer's abandoned offer brought us here, we returned above.
+    assert change is not None
     return PoolConfig(mine, config.number + 1, change.settings, before=config.now)
 
 
 def peer_has_abandoned_offer(state: State, config: PoolConfig) -> bool:
-    """Whether somebody has a newer value, which an earlier leader offered."""
+    """Return whether an earlier leader has left a peer with a newer configuration than ours."""
     configs = [peer.peer_state.config for peer in state.peers if peer.peer_state]
     return any(config.id < theirs and theirs[0] < state.term for theirs in configs)
 
@@ -657,6 +778,10 @@ def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
+    """Return whether enough members have stored the offered configuration to put it in force.
+
+    The new majorities must also have promised the leader all the time that it relies on now.
+    """
     leading = state.leading
     assert leading is not None
     new = with_config(own, offer.config)
@@ -668,15 +793,18 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     if not new.has_majority((own.me, *offer.holders)):
         return False
     acked = leading.acked
-    if new.lease_ms > rules_in_force(own, state).lease_ms:  # Only a disk that has it can ack it.
+    # A longer lease can be promised only by a member that has stored it.
+    if new.lease_ms > rules_in_force(own, state).lease_ms:
         acked = tuple([ack for ack in acked if ack[0] in offer.holders])
-    # Its present authority comes from the old lists alone, which the next value no longer counts.
+    # The leader's present lease may rest on the old lists alone, which the next value drops.
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
 def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
-    """The members that lack this offer, and must have it whatever the majority says: those that it
-    adds, and all voters that are not lost if a hold begins.
+    """Return the members that lack this offer, and that must store it even if a majority has it.
+
+    These are the members that the offer adds. If a pause or disable begins, they are also all
+    voters that are not lost.
     """
     now, before = offer.config.now, offer.config.before or offer.config.now
     needed = [name for name in now.voters if name not in before.voters]
@@ -687,12 +815,15 @@ def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]
 
 
 def adopt(own: Rules, state: Draft, offer: Offer) -> None:
-    """Enough others have it: this leader takes it, too."""
+    """Put the offered configuration in force on this leader, because enough members have stored it.
+
+    If that completes a change, answer the operator who ordered the change.
+    """
     leading, old, config = state.leading, state.record.config, offer.config
     assert leading is not None
     change, is_everywhere = leading.change, not still_required(own, leading, offer)
     is_done = old is not None and config.number > old.number and config.before is None
-    # Else it has yet to begin: an earlier change has ended first.
+    # If the settings differ, an earlier change has ended, and `change` has yet to begin.
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
     if config.now.lease_ms != rules_in_force(own, state).lease_ms:
@@ -711,7 +842,10 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
-    """Repeat it to those that have not answered. Drop a change that nobody can complete."""
+    """Send the offered configuration again to the peers that have not confirmed it.
+
+    If the time for the change is up, take the change back instead.
+    """
     leading, rules = state.leading, rules_in_force(own, state)
     assert leading is not None
     missing = [peer for peer in rules.peers if peer not in offer.holders]
@@ -724,14 +858,20 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
-    """A new member that has just started may not vote yet: then nobody may count on it."""
+    """Return when the leader stops waiting for its offer to be accepted, and takes the change back.
+
+    The leader waits two leases. Once all required members have the offer, it also allows for the
+    longest time in which a member that has just started may not vote.
+    """
     embargo = 0 if still_required(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + embargo)
 
 
 def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
-    """Offer the old settings again, with a higher number: some may have the new ones on disk. Only
-    when these are agreed, the command is refused for certain.
+    """Take a failed change back, by offering the old settings again under a higher number.
+
+    Some members may have the new settings on disk. So the operator's order counts as refused only
+    when the old settings are agreed again. `silent` names the peers that have not answered.
     """
     config, leading = state.record.config, state.leading
     assert config is not None

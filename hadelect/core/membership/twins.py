@@ -1,4 +1,4 @@
-"""Two machines under one name have one vote.
+"""This module makes sure that two machines under one name (twins) have only one vote.
 
 Login nodes often share a name and boot one image. Each member talks to only one such twin at a
 time. But after a split, one side may hear the first twin and the other side the second, and both
@@ -6,12 +6,12 @@ sides would have a majority. So in mode majority:
 
 1. A Hello names the sender's machine. A member that sees two machines answer under one name says so
    in its reports.
-2. The leader then writes the machine that it hears into the agreed configuration. From then on all
-   members refuse every other machine under that name.
+2. The leader then writes the machine that it hears into the agreed configuration. That machine is
+   "counted", and from then on all members refuse every other machine under that name.
 3. If nobody hears the counted machine while another one calls, the leader counts that one instead.
    While this change is under way, neither machine counts (`counted_machines`). So a majority of the
-   other voters has given up the first machine before any member accepts the second.
-4. A pool of two voters needs none of this: the other voter is in every majority.
+   other voters refuses the first machine before any member accepts the second.
+4. A pool of two voters needs none of this, because the other voter is in every majority.
 """
 
 from hadelect.core.events import PeerRefused
@@ -27,9 +27,10 @@ FEWEST_VOTERS = 3
 
 
 def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
-    """Return the machine that counts, for each name that has one.
+    """Return the id of the one machine that may vote, for each name that two machines have used.
 
-    The member that holds the pool is left out: nobody could lead in its place.
+    While the pool changes from one machine to the other, the id matches neither. The member that
+    keeps the scheduler in a pause or disable is left out, because nobody could lead in its place.
     """
     if config is None or rules.identity.arbitration is not Arbitration.MAJORITY:
         return ()
@@ -41,7 +42,10 @@ def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
 
 
 def still_needed(machines: Machines, voters: tuple[Name, ...]) -> Machines:
-    """Return the entries that a pool with these voters still needs."""
+    """Return the (name, machine id) pairs that a pool with these voters must still store.
+
+    A pool with fewer than three voters stores none.
+    """
     if len(voters) < FEWEST_VOTERS:
         return ()
     return tuple([(name, machine) for name, machine in machines if name in voters])
@@ -59,10 +63,10 @@ def objection(rules: Rules, name: Name, hello: Hello) -> str:
 
 
 def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Note that a second machine has called under a peer's name.
+    """Note that a second machine has called under a peer's name, and warn once that is certain.
 
-    One refusal proves nothing: a machine that reboots may call before its old stream has ended. Two
-    machines run only if the first is heard between two calls of the second.
+    One refusal proves nothing, because a machine that reboots may call before its old stream has
+    ended. Two machines run only if the first is heard between two calls of the second.
     """
     view, hello = state.peer(refused.sender), refused.hello
     assert hello is not None
@@ -81,12 +85,18 @@ def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
 
 
 def is_any_known(state: State) -> bool:
-    """Return whether any member knows of a twin. This is asked after every event."""
+    """Return whether this member or a peer has seen a second machine under some member's name.
+
+    This is asked after every event, so it must be cheap.
+    """
     return any(peer.twin or (peer.peer_state and peer.peer_state.twins) for peer in state.peers)
 
 
 def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
-    """Begin a change of the agreed configuration if another machine should count."""
+    """Begin to store which machine may vote under a name that two machines have used.
+
+    Only the leader does this, and for one name at a time.
+    """
     leading, voters = state.leading, config.now.voters
     assert leading is not None
     if rules.identity.arbitration is not Arbitration.MAJORITY or len(voters) < FEWEST_VOTERS:
@@ -103,7 +113,10 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None) -> str | None:
-    """Return the machine that should count under this name, or None if nothing should change."""
+    """Return the id of the machine whose vote should count under `name`, or None to change nothing.
+
+    `counted` is the id that the pool has stored for that name, or None.
+    """
     reports = [p.peer_state for p in state.peers if p.peer_state and reaches(rules, p, state.now)]
     if counted is None and any(peer.version and not peer.machine for peer in state.peers):
         return None  # A member of an earlier release would not store it.
@@ -120,7 +133,11 @@ def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None
 
 
 def successor_of_counted(rules: Rules, state: State, view: PeerView) -> str | None:
-    """Return the machine that still calls although the counted one has been silent for a lease."""
+    """Return the id of a second machine that should take over this peer's vote, or None.
+
+    The second machine must have been calling for a lease, and the first one must have been silent
+    for a lease. The leader must also reach a majority.
+    """
     twin = view.twin
     if twin is None or not is_calling(rules, view, state.now):
         return None

@@ -1,4 +1,7 @@
-"""The administrator's commands: when the hooks, the health probe and the fence command run."""
+"""This module decides when the hooks, the health probe and the fence command run.
+
+It also gives the orders that start and stop the scheduler between the hooks.
+"""
 
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
 from hadelect.core.events import ActionFinished
@@ -24,14 +27,16 @@ from hadelect.core.vocabulary import (
 
 # --- Hooks: which one runs when, and what waits for it ---
 #
-# 1. Hooks run in order, one at a time. A hook delays only the start or stop that it belongs to,
-#    never an Alive, a deadline or a vote.
-# 2. HAD_PRE_START runs before every start. HAD_POST_STOP runs after the end of all that
-#    HAD_PRE_START began, even if that vetoed the start. Both must tolerate a second run.
-# 3. A forced end (deadline, authority lost) waits for nothing and runs no HAD_PRE_STOP. Hooks of a
-#    start or planned stop are cancelled; HAD_POST_STOP follows.
-# 4. Without hooks, the functions here add nothing.
+# 1. Hooks run in order, one at a time. A hook delays only the start or stop that it belongs to. It
+#    never delays an Alive, a deadline or a vote.
+# 2. HAD_PRE_START runs before every start. HAD_POST_STOP runs afterwards when the scheduler has
+#    ended, and also if HAD_PRE_START has vetoed the start. Both hooks must tolerate a second run.
+# 3. When the scheduler must be killed, at its deadline or at the end of the lease, nothing is
+#    waited for, and HAD_PRE_STOP does not run. The hooks of a start or a planned stop are
+#    cancelled, and HAD_POST_STOP follows.
+# 4. If no hook is configured, the functions here add no delay.
 
+# These actions belong to a start or a planned stop, and are cancelled when the leadership ends.
 OF_A_LEADERSHIP = (
     ActionKind.PRE_START,
     ActionKind.POST_START,
@@ -47,13 +52,19 @@ def ask(
     cause: Cause,
     change: tuple[Name | None, Name | None] = (None, None),
 ) -> None:
-    """Run this hook, if it is configured. `change`: the leader before and after."""
+    """Queue the hook `action` to run, if the administrator has configured that hook.
+
+    `change` names the leader before and the leader after, for the hook's information.
+    """
     if action in rules.actions:
         enqueue(state, Run(state.next_run_id(), action, state.term, cause, *change))
 
 
 def enqueue(state: Draft, run: Run) -> None:
-    """Run a hook after those that run or wait already. Notifications wait for hooks that act."""
+    """Add a hook to the queue, and run it now if no other hook runs.
+
+    A waiting HAD_ON_LEADER_CHANGE is moved behind all other hooks.
+    """
     waiting = sorted((*state.hooks.waiting, run), key=is_notification)
     state.hooks = replace(state.hooks, waiting=tuple(waiting))
     begin_next(state)
@@ -64,6 +75,7 @@ def is_notification(run: Run) -> bool:
 
 
 def begin_next(state: Draft) -> None:
+    """Run the first hook in the queue, unless another hook is still running."""
     hooks = state.hooks
     if hooks.running or not hooks.waiting:
         return
@@ -73,20 +85,22 @@ def begin_next(state: Draft) -> None:
 
 
 def is_pending(state: State, action: ActionKind) -> bool:
+    """Return whether a hook of this kind is running, or is waiting in the queue."""
     hooks = state.hooks
     runs = hooks.running is not None and hooks.running.action is action
     return runs or any(run.action is action for run in hooks.waiting)
 
 
 def cancel_hooks(state: Draft) -> None:
-    """Cancel the hooks of a start or a planned stop, waiting or running."""
+    """Cancel the waiting and running hooks that belong to a start or to a planned stop."""
     hooks, running = state.hooks, state.hooks.running
     waiting = tuple(run for run in hooks.waiting if run.action not in OF_A_LEADERSHIP)
     state.hooks = replace(hooks, waiting=waiting)
     if running and running.action in OF_A_LEADERSHIP and not hooks.unwanted:
         state.hooks = replace(state.hooks, unwanted=True)
         state.do(Cancel(running.id))
-        if running.action in OF_STATE:  # No answer comes, and no process has to end.
+        # The replication daemon does not answer a cancelled request.
+        if running.action in OF_STATE:
             state.hooks = replace(state.hooks, running=None, unwanted=False)
             begin_next(state)
 
@@ -95,18 +109,25 @@ def cancel_hooks(state: Draft) -> None:
 
 
 def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
-    """Run HAD_PRE_START if it is configured. Return whether the start must wait for it."""
+    """Run HAD_PRE_START if it is configured, and return whether the start must wait for it.
+
+    From here on, HAD_POST_STOP is owed for this start.
+    """
     state.hooks = replace(state.hooks, undo=ActionKind.POST_STOP in rules.actions)
     ask(rules, state, ActionKind.PRE_START, cause, (old, rules.me))
     return ActionKind.PRE_START in rules.actions
 
 
 def start_now(rules: Rules, state: Draft) -> None:
-    """Start the scheduler if authority still allows it: earlier hooks may have taken long."""
+    """Have the supervisor start the scheduler, if the leader's lease still allows a start.
+
+    The hooks before the start may have taken long. If the deadline has passed, try again after one
+    heartbeat.
+    """
     leading = state.leading
     assert leading is not None
     if leading.deadline <= state.now:
-        start_after(state, rules.heartbeat_ms)  # Authority may be back by then.
+        start_after(state, rules.heartbeat_ms)  # The lease may have been renewed by then.
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPED)
         return
     state.leading = replace(leading, started=True)
@@ -114,7 +135,11 @@ def start_now(rules: Rules, state: Draft) -> None:
 
 
 def start_after(state: Draft, wait_ms: int) -> None:
-    """Plan the next start. Whatever changes the state files until then is not the scheduler."""
+    """Plan to start the scheduler again after `wait_ms`.
+
+    Somebody else could change the state files during a wait. So after a wait, the leader asks its
+    replication daemon again whether the scheduler may start.
+    """
     leading = state.leading
     assert leading is not None
     state.restart_at = Millis(state.now + wait_ms)
@@ -123,10 +148,12 @@ def start_after(state: Draft, wait_ms: int) -> None:
 
 
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Planned stop, after HAD_PRE_STOP if the scheduler runs.
+    """Begin the orderly stop of the scheduler for a leader that resigns.
 
-    The files of a long queue take a second to compare. That comes first, while it still serves.
-    So does the start of a stand-in for a replication daemon that is away.
+    If the scheduler runs, HAD_PRE_STOP runs before the stop. In a planned move, the replication
+    daemon first compares the state files, while the scheduler still serves users. For a long queue,
+    that takes a second. If the replication daemon is away, a stand-in for it is started during this
+    step, too.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
@@ -140,6 +167,11 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def stop_after_comparison(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
+    """Go on with the orderly stop of the scheduler, after any comparison of its state files.
+
+    If the scheduler `runs` and HAD_PRE_STOP is configured, run that hook. Otherwise stop the
+    scheduler at once.
+    """
     if runs and ActionKind.PRE_STOP in rules.actions:
         ask(rules, state, ActionKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:
@@ -147,7 +179,7 @@ def stop_after_comparison(rules: Rules, state: Draft, leaving: ResignState, *, r
 
 
 def mark_stopping(state: Draft) -> None:
-    """A scheduler that cannot be killed goes on saying so."""
+    """Set the scheduler's state to STOPPING, unless it is STOP_FAILED, which must stay visible."""
     if state.controllee.state is not ControlleeState.STOP_FAILED:
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
 
@@ -155,9 +187,10 @@ def mark_stopping(state: Draft) -> None:
 def run_post_stop(
     rules: Rules, state: Draft, cause: Cause, new: Name | None = None, of: Term = NO_TERM
 ) -> None:
-    """The process tree is dead: run HAD_POST_STOP if it is still due.
+    """Run HAD_POST_STOP after the scheduler's end, unless it has already run since the last start.
 
-    `of`: the term of that tree, if another one is in force by now.
+    `new` is the next leader, if it is known. `of` is the term of the dead scheduler, if this member
+    is in another term by now.
     """
     if not state.hooks.undo:
         return
@@ -169,8 +202,11 @@ def run_post_stop(
 
 
 def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
-    """A new HAD_ON_LEADER_CHANGE is not told of the present leader. A new HAD_POST_STOP is due for
-    a scheduler that already runs or starts. (A removed hook that still waits will do nothing.)
+    """Prepare for the hooks that a reload has added.
+
+    A new HAD_ON_LEADER_CHANGE does not run for the present leader. A new HAD_POST_STOP will run for
+    a scheduler that is already running or starting. A removed hook that still waits needs no care
+    here, because the runtime skips it.
     """
     come = [action for action in new.actions if action not in rules.actions]
     if ActionKind.ON_LEADER_CHANGE in come:
@@ -183,9 +219,10 @@ def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
 
 
 def notify_of_leader(rules: Rules, state: Draft) -> None:
-    """Tell the hook of a new leader; if several changes wait, only of the last.
+    """Run HAD_ON_LEADER_CHANGE if the leader has changed since the hook last ran.
 
-    A new leader reports its own victory after the start: HAD_POST_START does not wait for that.
+    If several changes are waiting, the hook runs only for the last one. On the new leader itself,
+    the hook runs after the scheduler's start, so that it does not delay HAD_POST_START.
     """
     hooks = state.hooks
     if state.leading and state.controllee.state is ControlleeState.STARTING:
@@ -204,34 +241,39 @@ def notify_of_leader(rules: Rules, state: Draft) -> None:
     ask(rules, state, ActionKind.ON_LEADER_CHANGE, cause, (old, new))
 
 
-# --- The health probe: a scheduler that hangs counts as ended ---
+# --- The health probe: a scheduler that hangs is treated like one that has exited ---
 #
-# 1. A probe that could not run says nothing about the scheduler: it is logged and never counts.
-# 2. Before the first success, failures within the start grace do not count.
-# 3. After enough failures in a row, the process tree is ended and the leadership goes on. This
-#    counts as an end like any other (restart with backoff, restart limit, unfit).
+# 1. A probe that could not run says nothing about the scheduler. It is logged, and is no failure.
+# 2. Until the first success, failures within the start grace are ignored.
+# 3. After enough failures in a row, the scheduler is stopped, and the leadership goes on. This
+#    counts like any other exit: the leader restarts the scheduler, or hands over at the limit.
 
 
 def start_probing(rules: Rules, state: Draft) -> None:
-    """Begin to probe now, with a new start grace, if a probe is configured."""
+    """Begin to probe the scheduler's health now, if a probe is configured.
+
+    Failed probes are ignored for `start_grace_ms`, or until the first success.
+    """
     if ActionKind.CHECK in rules.actions:
         state.check = Check(due=state.now, grace_until=Millis(state.now + rules.start_grace_ms))
 
 
 def stop_probing(state: Draft) -> None:
-    """Stop probing, and cancel a probe that runs."""
+    """Stop probing the scheduler's health, cancel a running probe, and forget all results."""
     if state.check.id:
         state.do(Cancel(state.check.id))
     state.check = Check()
 
 
 def check_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
-    """After a reload, a new probe gets the start grace before it counts, and a removed one is
-    forgotten. If the probe's command changed, earlier failures do not count.
+    """Adapt the health probe of the scheduler to a reload from `rules` to `new`.
+
+    A new probe gets the same grace time as after a start, and a removed probe is cancelled. If the
+    probe's command has changed, earlier failures are forgotten.
     """
     was, stays = ActionKind.CHECK in rules.actions, ActionKind.CHECK in new.actions
     if was and not stays:
-        hung = state.check.hung  # A hung tree is still being ended for that reason.
+        hung = state.check.hung  # A hung scheduler may still be stopping, and its reason is needed.
         stop_probing(state)
         state.check = Check(hung=hung)
         return
@@ -245,11 +287,12 @@ def check_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
 
 
 def due(state: State) -> Millis | None:
-    """When to begin the next probe; None = not at present."""
+    """Return when the next health probe of the scheduler begins, or None if none is planned now."""
     return None if state.check.id or state.leaving else state.check.due
 
 
 def tick(state: Draft) -> None:
+    """Run the scheduler's health probe if it is due."""
     at = due(state)
     if at is None or state.now < at:
         return
@@ -259,6 +302,7 @@ def tick(state: Draft) -> None:
 
 
 def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
+    """Note the result of a health probe, and stop the scheduler after too many failures."""
     name = rules.identity.controllee
     check = state.check = replace(
         state.check, id=0, due=Millis(state.now + rules.check_interval_ms)
@@ -280,28 +324,34 @@ def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def log_probe_trouble(state: Draft, event: LogEvent) -> None:
-    """Log the result if it changed."""
+    """Log a health probe that has not passed, unless the last probe had the same result."""
     if str(event) != state.check.because:
         state.check = replace(state.check, because=str(event))
         state.emit(event, warning=True)
 
 
 def end_hung(state: Draft, hung: LogEvent) -> None:
+    """Stop a scheduler that hangs, and log `hung` as the reason. This member stays the leader."""
     state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
     state.check = Check(failures=state.check.failures, hung=str(hung))
     state.emit(hung, warning=True)
     state.do(EndRun(state.term, str(hung)))
 
 
-# --- HAD_FENCE_COMMAND: before taking over from a silent leader, in mode none ---
+# --- HAD_FENCE_COMMAND runs before a takeover from a silent leader, in mode none ---
 #
-# A silent leader may be alive, and in mode none only this command can make sure that it is not. No
-# command is needed if the end of the leadership is proven, or if the leader is heard again and runs
-# nothing. Mode majority has no such command: there the lease has ended the scheduler.
+# A silent leader may be alive, and in mode none only this command can make sure that it is not. The
+# command is not needed if the end of the leadership is proven, or if the leader is heard again and
+# runs no scheduler. Mode majority has no such command, because there the end of the lease has
+# killed the scheduler.
 
 
 def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
-    """The silent leadership that nothing has proven over, whatever the reason why we stand."""
+    """Return the old leadership for which HAD_FENCE_COMMAND must run before we take over, or None.
+
+    That is our last leader, unless its scheduler is known to be dead. It does not matter why this
+    member became a candidate.
+    """
     if ActionKind.FENCE not in rules.actions or state.leader not in rules.peers:
         return None
     assert state.leader is not None
@@ -311,7 +361,7 @@ def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
 
 
 def is_back(rules: Rules, peer: PeerView, state: State) -> bool:
-    """Whether the peer has restarted and waits, with nothing left of its old scheduler."""
+    """Return whether a former leader is heard again as a standby that runs no scheduler."""
     peer_state = peer.peer_state
     if peer_state is None or not reaches(rules, peer, state.now):
         return False
@@ -321,7 +371,7 @@ def is_back(rules: Rules, peer: PeerView, state: State) -> bool:
 
 
 def fence_first(rules: Rules, state: Draft, candidacy: Candidacy, silent: Leadership) -> None:
-    """All peers that we reach would vote for us: have the silent leader fenced first."""
+    """Run HAD_FENCE_COMMAND for the silent leader, and let the election wait for its end."""
     number = state.next_run_id()
     state.candidacy = replace(
         candidacy, phase=Phase.FENCE, since=state.now, fence_id=number, silent=silent

@@ -1,13 +1,14 @@
-"""Cooldowns keep the scheduler from moving in circles.
+"""This module implements cooldowns, which keep the scheduler from moving in circles.
 
 Some trouble shows only while a member leads: its scheduler crashes, it cannot get the state, or it
-cannot hold the service address. Once it has handed over, that member looks well again.
+cannot take the service address. Once that member has handed over, it looks well again.
 
-1. So a leader that leaves because of its trouble stays away for a cooldown. Relapses double it.
+1. So after a leader has handed over because of its own trouble, other head nodes are preferred for
+   a cooldown. Each relapse doubles the cooldown.
 2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
-3. A leader whose scheduler runs makes way only for a member that is ready. If both have made way
-   before, the trouble is probably the same on both, and the scheduler stays where it is. A member
-   that leads without trouble for half a cooldown has shown that its own trouble is over.
+3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
+   have made way before, the trouble is probably the same on both, and the scheduler stays where it
+   is. A member that leads without trouble for half a cooldown has shown that its trouble is over.
 4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes over
    counts these crashes, and lets the primary wait.
 """
@@ -23,22 +24,30 @@ RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 
 
 def length_ms(rules: Rules, relapses: int) -> int:
+    """Return the length of a cooldown, which doubles with each relapse up to a limit."""
     return rules.unfit_cooldown_ms << min(relapses, RELAPSES_COUNTED)
 
 
 def begin(rules: Rules, state: Draft) -> None:
-    """Begin the cooldown of a leader that is about to resign."""
+    """Begin the cooldown of a leader that is about to resign because of its own trouble.
+
+    The cooldown is longer if the member has had cooldowns before, and this leadership was short.
+    """
     relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
     state.fitness = replace(state.fitness, until=Millis(state.now + length_ms(rules, relapses)))
     state.relapses = relapses + 1
 
 
 def end(state: Draft) -> None:
+    """End this member's cooldown, and forget the reasons for it."""
     state.fitness = replace(state.fitness, controllee="", state="", trouble="", until=None)
 
 
 def watch_leader(rules: Rules, state: Draft) -> None:
-    """Forget that this leader has made way before, once it has led without trouble for a while."""
+    """Forget that this leader has handed over for trouble before, once it has led well for a while.
+
+    It must lead for half a cooldown without being "not ready".
+    """
     fitness = state.fitness
     if fitness.unready:
         state.fitness = replace(fitness, troubled_at=state.now)
@@ -47,7 +56,7 @@ def watch_leader(rules: Rules, state: Draft) -> None:
 
 
 def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
-    """Return why a move would not help against this leader's trouble, or "" if it might."""
+    """Return why a move to `asked.to` would not help against this leader's trouble, or ""."""
     view = state.peer(asked.to) if asked.to in rules.peers else None
     if view is None or view.peer_state is None or not is_candidate_peer(rules, view, state.now):
         return f"{asked.to} could not lead"
@@ -62,17 +71,24 @@ def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
 
 
 def on_primary_served(state: Draft) -> None:
-    """Note that this leader hands over to the primary now."""
+    """Remember when we handed over to the primary, to see whether the primary fails soon."""
     state.primary = replace(state.primary, served_at=state.now)
 
 
 def on_primary_declined(rules: Rules, state: Draft) -> None:
-    """The scheduler was stopped for the primary in vain. That is not repeated at once."""
+    """Ignore the primary's requests for one cooldown, because it has failed to take over.
+
+    The scheduler was stopped for the primary in vain, and that must not happen again at once.
+    """
     state.primary = replace(state.primary, waits_until=Millis(state.now + length_ms(rules, 0)))
 
 
 def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:
-    """End our own cooldown, and count a primary that has failed soon after it got its place."""
+    """End this new leader's own cooldown, and count a primary that failed soon after a move.
+
+    After `restart_limit` such failures in a row, the primary must wait before it gets the
+    leadership again.
+    """
     end(state)
     if old is None or old != rules.primary:
         return

@@ -1,13 +1,15 @@
-"""How a member reacts to news from its scheduler, its disk, its hooks and its replication daemon.
+"""This module handles news from a member's scheduler, disk, hooks and replication daemon.
 
-1. The scheduler is a whole process tree; STOPPED means that the supervisor verified its end.
-2. A leader restarts it locally: the first time within a window at once, then with capped
-   exponential backoff. After too many ends in a window, or if exec fails, the member is unfit and
-   resigns in favour of a fit one.
-3. If no process tree can be started any more, nothing runs: the leader resigns at once.
-4. If the tree cannot be killed, the leader keeps its role (unfit): nobody may start a second tree.
-5. A restart by an operator ends the tree like any planned stop, keeps the leadership, and does not
-   count as a failure. For a restore of the state, the stop and the start are two orders.
+1. The scheduler is a whole process tree. STOPPED means that the supervisor has verified its end.
+2. A leader restarts a scheduler that has exited. The first restart within HAD_RESTART_WINDOW comes
+   at once, and later ones come after a growing backoff. After too many exits, or if the exec fails,
+   the leader becomes unfit and hands over to a fit head node.
+3. If no scheduler runs and the supervisor cannot start another one, the leader resigns at once.
+4. If the scheduler cannot be killed, the leader is unfit but keeps its role, so that no other
+   member starts a second scheduler.
+5. A restart by an operator stops the scheduler like any planned stop, but the leadership goes on.
+   It does not count as a failure. For a restore of the state, the stop and the start are two
+   orders.
 """
 
 from typing import assert_never
@@ -65,14 +67,17 @@ from hadelect.core.vocabulary import (
     Term,
 )
 
-RESTART_SECOND_MS = 250  # Pause before the second restart; the first one is at once.
+# The first restart comes at once, and the second one after RESTART_SECOND_MS.
+RESTART_SECOND_MS = 250
 RESTART_LONGEST_MS = 30_000
-RESTARTS_ALONE = 5  # Nobody else could lead: wait as before this restart (2 s), or longer.
+# If no other member could lead, the leader waits at least as long as before this restart (2 s).
+RESTARTS_ALONE = 5
 STORE_RETRY_MS = 1_000
 NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
+    """Note that no old scheduler process is left, and let a starting member become PASSIVE."""
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
     state.fitness = replace(state.fitness, leftover="", program=program)
@@ -83,6 +88,11 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
 
 
 def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
+    """Make this member unfit, because a process of an earlier scheduler may still be running here.
+
+    A candidate withdraws. A leader that was about to start its scheduler resigns, except in a pause
+    or disable.
+    """
     event = logged(Kind.LEFTOVER_RUNS, because=stuck.because)
     if state.fitness.leftover == str(event):
         return
@@ -97,8 +107,10 @@ def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
 
 
 def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
-    """While somebody else's scheduler runs here this member does not lead, or two would run. A
-    leader keeps its place.
+    """Note that a scheduler which hadelect did not start runs on this machine, or has exited.
+
+    While that scheduler runs, this member does not become the leader, or two schedulers would run.
+    A member that already leads stays the leader.
     """
     if state.fitness.foreign == seen.because:
         return
@@ -113,7 +125,10 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
 
 
 def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
-    """A leader keeps its place, because `deactivate` stops it in order afterwards."""
+    """Note whether this member is activated, and end its candidacy if it is not.
+
+    A leader stays the leader, because `hadelect deactivate` stops it in order afterwards.
+    """
     fitness = replace(
         state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
     )
@@ -131,7 +146,11 @@ def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> Non
 
 
 def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Whether the scheduler would be of use here decides who stands first, and planned moves."""
+    """Note whether this member is ready to serve users, and tell the peers at once.
+
+    Readiness decides which head node becomes a candidate first, and whether a planned move may
+    begin.
+    """
     fitness = replace(state.fitness, unready=asked.because, is_unable=asked.is_unable)
     if fitness == state.fitness:
         return
@@ -143,14 +162,21 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
 
 
 def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
-    """A leader tells its job ids at once: its successor must not give them again."""
+    """Store this member's new report about the scheduler's service, and send it to the peers.
+
+    A leader whose job ids have changed sends a heartbeat at once, so that a successor does not use
+    the same ids again.
+    """
     before, state.service, state.report_due = state.service, changed.report, state.now
     if state.leading is not None and (before is None or before.ids != changed.report.ids):
         say_alive(rules, state)
 
 
 def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
-    """End the scheduler as if its probes had failed. In a pause nothing is ended."""
+    """Stop a scheduler that will never answer again, as if its health probes had failed.
+
+    Do nothing during a pause.
+    """
     runs_still = state.controllee.state is ControlleeState.RUNNING and stuck.term == state.term
     if state.leading is not None and runs_still and not (state.leaving or rules.paused):
         actions.stop_probing(state)
@@ -159,12 +185,13 @@ def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
 
 
 def waits_to_start(state: State) -> bool:
-    """Whether a leader waits for a start. A start under way meets the leftover process, too."""
+    """Return whether this member leads, and its scheduler is starting or waits for a restart."""
     starts = state.controllee.state is ControlleeState.STARTING
     return state.leading is not None and (state.restart_at is not None or starts)
 
 
 def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    """Pass the supervisor's report about the scheduler to the handler for the new state."""
     match event.state:
         case ControlleeState.RUNNING:
             on_running(rules, state, event)
@@ -181,7 +208,11 @@ def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def is_ours(rules: Rules, state: State, term: Term) -> bool:
-    """Whether `term` is our present leadership, or the one whose process tree it took over."""
+    """Return whether the scheduler of `term` is this leader's present scheduler.
+
+    That is also so for an earlier term of ours, if we have taken a higher term while the scheduler
+    went on running.
+    """
     assert state.leading is not None
     same_secret = any(
         entry.leadership == Leadership(term, rules.me)
@@ -192,6 +223,10 @@ def is_ours(rules: Rules, state: State, term: Term) -> bool:
 
 
 def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    """Note that the leader's scheduler is running, and tell the peers.
+
+    After a start, also begin the health probes and run HAD_POST_START.
+    """
     leading, name = state.leading, rules.identity.controllee
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
         return
@@ -211,7 +246,11 @@ def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """The process tree is dead, and this leadership can never start another."""
+    """Handle the final end of a scheduler, which can never start again in its term.
+
+    A leader goes on with its resignation. A member that has already lost the leadership sends the
+    proof of the end to its peers.
+    """
     if state.leading and not is_ours(rules, state, event.term):
         return
     mark_stopped(rules, state)
@@ -223,7 +262,7 @@ def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         broadcast_death_proof(rules, state, event)
         new = state.leader if state.leader != rules.me else None
         actions.run_post_stop(rules, state, Cause.LOST_AUTHORITY, new, event.term)
-    if probe:  # Cancelled last, so that the Resign leaves first.
+    if probe:  # The probe is cancelled last, so that the Resign is sent first.
         state.do(Cancel(probe))
 
 
@@ -232,7 +271,10 @@ def mark_stopped(rules: Rules, state: Draft) -> None:
 
 
 def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """We do not lead any more, but our voters may still be bound: free them."""
+    """Send all peers the proof that the scheduler of our former leadership is dead.
+
+    Our former voters may still be bound by their promises, and the proof frees them.
+    """
     if not event.secret:
         return
     proof = DeathProof(event.term, rules.me, event.secret)
@@ -241,6 +283,11 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
 
 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    """Decide what follows when the scheduler has ended while this member goes on leading.
+
+    Usually the scheduler is restarted. It stays stopped in a pause, or if an operator has stopped
+    it. The leader hands over if the exec has failed, or after too many exits.
+    """
     leading = state.leading
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
         return
@@ -263,17 +310,20 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     elif rules.paused and state.now < leading.deadline:
         wait_for_resume(rules, state)
     elif event.lacks_state and not leading.lacked:
-        # The state was gone: the program is not at fault. The replication daemon must look first.
+        # The state was gone, so the program is not at fault. Ask the replication daemon first.
         state.leading = replace(leading, lacked=True, permit=Permit.NONE)
         state.restart_at = state.now
-    elif leading.deadline <= state.now:  # Killed at the deadline; our authority came back since.
+    elif leading.deadline <= state.now:  # It was killed at its deadline, which is no failure.
         actions.start_after(state, rules.heartbeat_ms)
     else:
         start_again(rules, state, because)
 
 
 def start_again(rules: Rules, state: Draft, because: str) -> None:
-    """Restart the scheduler: the first time at once, then after a pause. Resign at the limit."""
+    """Count an exit of the scheduler and plan its restart, or resign at the restart limit.
+
+    The first restart comes at once, and later ones come after a backoff.
+    """
     recent = tuple(at for at in state.exits if state.now - at < rules.restart_window_ms)
     state.exits = (*recent, state.now)
     exits = len(state.exits)
@@ -286,7 +336,7 @@ def start_again(rules: Rules, state: Draft, because: str) -> None:
 
 
 def wait_for_resume(rules: Rules, state: Draft) -> None:
-    """The pool is paused: whoever works on the scheduler has ended it."""
+    """Leave the scheduler stopped, because the administrator has paused the pool."""
     name = rules.identity.controllee
     mark_stopped(rules, state)
     state.restart_at = None
@@ -294,7 +344,11 @@ def wait_for_resume(rules: Rules, state: Draft) -> None:
 
 
 def on_hold_changed(rules: Rules, state: Draft) -> None:
-    """A pause has begun or ended. After it, the scheduler runs and is probed again."""
+    """Adapt the leader's care of its scheduler when a pause or disable has begun or ended.
+
+    A pause stops the health probes and restarts. After a pause, the scheduler is probed again, and
+    is started if it does not run.
+    """
     if state.leading is None or state.leaving:
         return
     if rules.paused:
@@ -309,30 +363,40 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 
 
 def restart_after_pause(state: Draft) -> None:
-    """An administrator may have worked on the state files meanwhile."""
+    """Start the stopped scheduler now, after the replication daemon has checked the state again.
+
+    An administrator may have changed the state files while the scheduler was stopped.
+    """
     allow_restart(state)
     state.restart_at = state.now
 
 
 def allow_restart(state: Draft) -> None:
-    """Let the scheduler start again, with a new permit, once an operator's stop has ended it."""
+    """Allow a scheduler that an operator has stopped to start again.
+
+    The replication daemon must check the state before that start.
+    """
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.NONE, stays_stopped=False)
 
 
 def backoff_ms(restart_number: int) -> int:
+    """Return how long to wait before the scheduler's restart with this number, counted from 1."""
     if restart_number == 1:
         return 0
     return min(RESTART_LONGEST_MS, RESTART_SECOND_MS << (restart_number - 2))
 
 
 def restart_due(state: State) -> Millis | None:
-    """When to restart the scheduler, but not before HAD_POST_STOP of its end is over."""
+    """Return when to restart the scheduler, or None if no restart is planned.
+
+    Also return None until HAD_POST_STOP of the last run has ended.
+    """
     return None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at
 
 
 def restart(rules: Rules, state: Draft) -> None:
-    """Restart the scheduler in the same term when the time has come and authority allows it."""
+    """Begin a planned restart of the scheduler, if its time has come and the lease allows it."""
     leading, due = state.leading, restart_due(state)
     if leading is None or due is None or state.now < due:
         return
@@ -348,19 +412,22 @@ def restart(rules: Rules, state: Draft) -> None:
 
 
 def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
-    """Every exec has failed so far. Only a new leadership fetches another member's state.
+    """Resign, because our scheduler has never run and another member has a newer state.
 
-    Example, mode none: cm2 is cut off and cannot start. Meanwhile cm3 leads and writes. The network
-    heals, and cm2 stays leader. Its next start must not replace what cm3 wrote.
+    Every exec has failed so far, and only a new leadership fetches another member's state. Example
+    in mode none: cm2 is cut off and cannot start. Meanwhile cm3 leads and writes. The network
+    heals, and cm2 stays the leader. Its next start must not replace what cm3 wrote.
     """
-    state.leading = replace(leading, started=False)  # So there is no last state to hand over.
+    state.leading = replace(leading, started=False)  # So no last writes are copied.
     why = "its scheduler has not run, and another member has a newer state"
     begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
 
 
 def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
-    """Resign in favour of a fit member and stay away for the cooldown. If nobody else could lead,
-    go on trying: a cooldown would only keep the pool without a scheduler.
+    """Hand over to a fit head node and begin a cooldown, because the scheduler has failed here.
+
+    If no other member could lead, try the scheduler here again, because a cooldown would only leave
+    the pool without a scheduler. In a pause, leave the scheduler stopped.
     """
     if rules.paused:
         wait_for_resume(rules, state)
@@ -372,6 +439,7 @@ def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
 
 
 def try_again(rules: Rules, state: Draft) -> None:
+    """Plan to start a failing scheduler again after a backoff, as no other member could lead."""
     name = rules.identity.controllee
     state.exits = (*[at for at in state.exits if at < state.now], state.now)
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
@@ -386,6 +454,7 @@ def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> No
 
 
 def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
+    """Note and log that a process of the scheduler has survived SIGKILL, and end any candidacy."""
     state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
     stuck = logged(Kind.STOP_FAILED, because=event.because)
     state.emit(stuck, warning=True)
@@ -397,8 +466,10 @@ def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> No
 
 
 def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
-    """End the scheduler, after HAD_PRE_STOP, and start it again in the same leadership. One that
-    waits for its next restart is started now.
+    """Carry out an operator's order to stop the scheduler and start it again on this leader.
+
+    HAD_PRE_STOP runs before the stop. A scheduler that is already stopped, or that waits for a
+    restart, is started at once.
     """
     if asked.stop_only:
         on_stop(rules, state, asked)
@@ -424,7 +495,10 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
 
 
 def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
-    """End the scheduler, or call off the start that it waits for. The leadership goes on."""
+    """Carry out an operator's order to stop the scheduler, while this member stays the leader.
+
+    If the scheduler is only waiting for its start, that start is called off.
+    """
     if state.leading is None or not may_stop(state):
         state.answer(asked.id, restart_refusal(rules, state), ok=False)
         return
@@ -442,7 +516,11 @@ def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
 
 
 def may_stop(state: State) -> bool:
-    """Whether `on_stop` is obeyed now. A start or a stop that is under way must be over first."""
+    """Return whether an operator's order to stop the scheduler would be obeyed now.
+
+    A start or a stop that is under way must be over first. A start that only waits for the
+    replication daemon can be called off.
+    """
     if state.leading is None or state.leaving:
         return False
     if state.controllee.state is ControlleeState.RUNNING:
@@ -451,6 +529,7 @@ def may_stop(state: State) -> bool:
 
 
 def begin_to_end(rules: Rules, state: Draft) -> None:
+    """Begin to stop the scheduler for an operator. HAD_PRE_STOP runs first, if it is set."""
     if ActionKind.PRE_STOP in rules.actions:
         actions.ask(rules, state, ActionKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
     else:
@@ -458,7 +537,7 @@ def begin_to_end(rules: Rules, state: Draft) -> None:
 
 
 def restart_refusal(rules: Rules, state: State) -> str:
-    """Why the scheduler cannot be restarted here now; "" = it can."""
+    """Return why the scheduler cannot be restarted on this member now, or "" if it can."""
     name, controllee = rules.identity.controllee, state.controllee.state
     if state.leading is None:
         where = f"{state.leader} leads" if state.leader else "nobody leads"
@@ -479,9 +558,10 @@ def end_for_restart(state: Draft) -> None:
 
 
 def ends_for_restart(state: State) -> bool:
-    """Whether the scheduler is being ended only because an operator wants it restarted.
+    """Return whether the scheduler is being stopped only because of an operator's restart or stop.
 
-    HAD_PRE_STOP may end it by the scheduler's own command, before the supervisor is told to.
+    That includes the time of HAD_PRE_STOP, because the hook may stop the scheduler by the
+    scheduler's own command.
     """
     restarting = state.leading is not None and state.leading.restarting
     stopping = state.controllee.state is ControlleeState.STOPPING
@@ -493,7 +573,10 @@ def ends_for_restart(state: State) -> bool:
 
 
 def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None:
-    """The member is unfit at once and cannot vote. A leader goes on."""
+    """Make this member unfit and unable to vote, because its record could not be written to disk.
+
+    A leader goes on leading. The write is tried again after STORE_RETRY_MS.
+    """
     event = logged(Kind.DISK_FAILED, because=failed.because)
     because = str(event)
     if not state.fitness.store:
@@ -508,6 +591,7 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
 
 
 def on_write_succeeded(state: Draft, serial: int) -> None:
+    """Note that the record with this serial is on disk, and forget an earlier disk failure."""
     state.durable = max(state.durable, serial)
     if state.fitness.store:
         state.fitness = replace(state.fitness, store="")
@@ -515,7 +599,7 @@ def on_write_succeeded(state: Draft, serial: int) -> None:
 
 
 def recover(state: Draft) -> None:
-    """After the cooldown, the member is fit again. After a disk failure, try to write again."""
+    """End this member's cooldown, and repeat a failed write of the record, if these are due."""
     if state.fitness.until is not None and state.now >= state.fitness.until:
         cooldown.end(state)
         state.log(Kind.COOLDOWN_OVER)
@@ -525,8 +609,10 @@ def recover(state: Draft) -> None:
 
 
 def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
-    """Forget failures and cooldown. A leader that waits for the next restart of its scheduler
-    restarts it now; a state directory that took no writes is tried now.
+    """Forget this member's failures and its cooldown, as `hadelect retry` has ordered.
+
+    A leader that waits for the next restart of its scheduler restarts it now. A failed write to
+    HAD_STATE_DIR is repeated now.
     """
     fitness, waits = state.fitness, state.restart_at is not None
     forgets = waits or bool(fitness.until or fitness.store or state.exits or state.relapses)
@@ -555,6 +641,10 @@ FENCE_LONGEST_MS = 60_000
 
 
 def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
+    """Pass the result of a hook, probe, fence command or replication request to its handler.
+
+    A result that nothing waits for any more is ignored.
+    """
     asking, gate, hook = state.candidacy, state.gate, state.hooks.running
     if ran.id == state.check.id:
         actions.on_checked(rules, state, ran)
@@ -574,7 +664,7 @@ def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """The hook ended, and its result still matters."""
+    """Log a hook that has failed, and continue the start or stop that has waited for the hook."""
     if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING
@@ -590,7 +680,10 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
 
 
 def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    """HAD_PRE_START is over: start the scheduler, unless the hook vetoed that."""
+    """Go on with the scheduler's start if HAD_PRE_START has succeeded.
+
+    If the hook has failed, the start counts as failed.
+    """
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
     else:
@@ -598,7 +691,7 @@ def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def after_pre_stop(state: Draft) -> None:
-    """HAD_PRE_STOP is over: end the scheduler, whatever the hook said."""
+    """Stop the scheduler now that HAD_PRE_STOP has ended, whether or not the hook has succeeded."""
     runs_still = state.controllee.state is ControlleeState.RUNNING
     if state.leaving:
         state.do(EndLeadership(state.term, kill=False, because=state.leaving.because))
@@ -607,7 +700,10 @@ def after_pre_stop(state: Draft) -> None:
 
 
 def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished) -> None:
-    """If the silent leader is fenced, ask all again and stand. If not, try again later."""
+    """Continue the election with a new pre-vote if HAD_FENCE_COMMAND has succeeded.
+
+    If the command has failed, stop being a candidate, and try again after a backoff.
+    """
     assert asking.silent is not None
     state.candidacy = replace(asking, fence_id=0)
     if ran.outcome is Outcome.DONE:
@@ -633,18 +729,22 @@ def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished
 
 # --- When the replication daemon has answered ---
 #
-# 1. The state is ready: run HAD_PRE_START, then start. It is not ready: resign in favour of a
-#    member that could start with the newest state, once per cooldown; if there is none, try
-#    again.
-# 2. A leader whose scheduler has run does not resign for a silent daemon: its own files are the
-#    newest state.
-# 3. If the last copy fails, this is logged and delays nothing. The next leader fetches what it
-#    lacks. If it cannot, it refuses to start or warns (replication/unflushed.py).
+# 1. If the state is ready, the leader runs HAD_PRE_START and starts the scheduler. If the state is
+#    not ready, the leader hands over to a member that could start on the newest state, and begins a
+#    cooldown. If there is no such member, the leader tries again.
+# 2. A leader that has started its scheduler before does not resign because its replication daemon
+#    is silent. Its own files are the newest state.
+# 3. If the last copy fails, the failure is logged and delays nothing. The next leader fetches what
+#    it lacks. If it cannot, it refuses to start or warns (replication/unflushed.py).
 
 PREPARE_AGAIN_MS = 3_000
 
 
 def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
+    """Go on with the scheduler's start if the replication daemon has prepared the state.
+
+    If the daemon has not, hand over or ask again later.
+    """
     if ran.outcome is not Outcome.DONE:
         not_prepared(rules, state, run, ran)
         return
@@ -659,7 +759,10 @@ def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinishe
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Do not start. Resign if another member could start; otherwise try again."""
+    """Handle a state that is not ready for the scheduler's start: hand over, or ask again later.
+
+    The leader hands over if another head node could start on its own copy.
+    """
     assert state.replica is not None
     assert state.leading is not None
     event = logged(Kind.STATE_NOT_READY, scheduler=rules.identity.controllee, because=ran.because)
@@ -677,6 +780,7 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> N
 
 
 def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
+    """Log whether the scheduler's last writes have reached another member, and go on resigning."""
     state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None
@@ -695,13 +799,16 @@ def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished)
 
 
 def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
-    """The replication daemon reports on our copy of the state."""
+    """Store the replication daemon's new report about our copy of the state.
+
+    Log it when a problem with the copy begins or ends.
+    """
     old, new = state.replica, changed.replica
     if old is None:
         return  # Replication is not configured.
     state.replica, state.hears_replication = new, not changed.silent
-    # A silent daemon's lag goes on from its last report: 2 s at 10.0 is 5 s at 13.0. If it was 0,
-    # the client has put in the length of the silence, and that counts from now.
+    # While the daemon is silent, the lag grows from its last report: 2 s at 10.0 is 5 s at 13.0. If
+    # that lag was 0, HAD's client has put in the length of the silence, which grows from now.
     if not (changed.silent and old.lag_ms):
         state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
@@ -713,13 +820,13 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
             state.log(Kind.COPY_WELL, version=str(new.version or "none yet"))
     news = (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem)
     if news and state.gate.retry_at is not None:
-        # Repeat a failed preparation at once: what it lacked may be there now.
+        # Repeat a failed preparation at once, because what it lacked may be there now.
         state.gate = replace(state.gate, retry_at=state.now)
     caught_up(rules, state, new)
 
 
 def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
-    """A member that lacked the newest state has it now: it is fit before its cooldown is over."""
+    """Make a member fit before its cooldown ends, if it now has the state that it lacked."""
     fitness = state.fitness
     lacks = mine.problem or not mine.ready or start_gate.missing_version(rules, state, mine)
     if not fitness.state or lacks:

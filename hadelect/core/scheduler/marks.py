@@ -1,14 +1,17 @@
-"""With the state mark, the voters remember that the pool has a state, and who last ran on it.
+"""This module manages the state mark, which records the last start of a scheduler and its state.
 
-1. A leader writes a mark with its term and the id of its state before it starts the scheduler. The
+With the mark, the voters remember that the pool has a state, and which leader last ran on it.
+
+1. Before a leader starts the scheduler, it writes a mark with its term and the id of its state. The
    mark travels in its Alives, and every follower stores it.
 2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
    mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So the
    winner knows of every start, and a leader without a mark has never started.
-3. A leader that replicates nothing starts at once, so it marks its election. A leader of an earlier
-   release writes no mark, so its followers store one without an id for its term.
-4. In mode none, in a pool of one, in a hold, and beside a voter of an earlier release, rule 2 does
-   not hold. There every leadership counts as a start, unless its leader says otherwise.
+3. A leader that replicates nothing starts at once, so it writes its mark when it is elected. A
+   leader of an earlier release writes no mark, so its followers store one without an id for its
+   term.
+4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter of
+   an earlier release. There every leadership counts as a start, unless its leader says otherwise.
 
 The replication daemon compares its copy with the result (`last_start`).
 """
@@ -31,7 +34,7 @@ from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
 
 
 def newest(state: State) -> StateMark:
-    """Return the newest mark that our record has, or that a peer has reported in this run."""
+    """Return the newest state mark, which records a scheduler's start, that we or a peer have."""
     found = state.record.mark or NO_MARK
     for peer in state.peers:
         mark = peer.peer_state.mark if peer.peer_state else None
@@ -41,7 +44,11 @@ def newest(state: State) -> StateMark:
 
 
 def last_start(rules: Rules, state: State) -> StateMark:
-    """Return the mark of the last leadership in which a scheduler may have run."""
+    """Return the state mark of the last leadership in which a scheduler may have run.
+
+    If a later leader may have started a scheduler without leaving a mark, return a mark with that
+    leader's term and no state id.
+    """
     mark = newest(state)
     led = state.leading.after if state.leading else last_led(state)
     if led <= mark.term or voters_store_marks(rules, state, mark) or is_denied(rules, state, led):
@@ -50,9 +57,10 @@ def last_start(rules: Rules, state: State) -> StateMark:
 
 
 def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
-    """Return whether every start since `mark` had to be stored with a majority first.
+    """Return whether a majority would have stored a mark for every scheduler start after `mark`.
 
-    An agreed configuration of a later term may have ended a hold, or removed members by force.
+    That is not certain if the agreed configuration has a later term than `mark`. Such a
+    configuration may have ended a pause or disable, or removed members by force.
     """
     config = state.record.config
     if not needs_voters(rules) or (config is not None and config.term > mark.term):
@@ -61,12 +69,16 @@ def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
 
 
 def needs_voters(rules: Rules) -> bool:
-    """Return whether a start waits until the voters have stored its mark."""
+    """Return whether a leader must wait for the voters to store its state mark before it starts."""
     return rules.counts_votes and rules.hold is None and not rules.is_alone
 
 
 def is_denied(rules: Rules, state: State, term: Term) -> bool:
-    """Return whether the leader of that term says that it has started no scheduler in it."""
+    """Return whether the leader of `term` itself vouches that it has started no scheduler in it.
+
+    The caller knows of no state mark for that term. The leader vouches if it remembers the term,
+    because it would also have the mark.
+    """
     term_offset = term % TERM_STRIDE
     if term_offset == rules.term_offset(rules.me):
         return state.record.led >= term
@@ -84,7 +96,7 @@ def is_denied(rules: Rules, state: State, term: Term) -> bool:
 
 
 def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
-    """Return whether a majority of the voters tells us now that nobody has started after `mark`."""
+    """Return whether a majority of the voters confirms that no scheduler started after `mark`."""
     if not voters_store_marks(rules, state, mark):
         return False
     if state.leading is not None:
@@ -104,7 +116,10 @@ def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
 
 
 def write(state: Draft, term: Term, state_id: str) -> bool:
-    """Write the mark of our own leadership, unless it is written. Return whether it is new."""
+    """Store that this leader runs in `term` on the state `state_id`, as its state mark.
+
+    Return whether the mark is new. Nothing is written if the record has that mark already.
+    """
     old = state.record.mark or NO_MARK
     if (old.term, old.state_id) == (term, state_id):
         return False
@@ -114,7 +129,7 @@ def write(state: Draft, term: Term, state_id: str) -> bool:
 
 
 def is_stored(rules: Rules, state: State) -> bool:
-    """Return whether enough voters have our mark on disk for the scheduler to start."""
+    """Return whether enough voters have stored this leader's state mark to allow a start."""
     if not needs_voters(rules):
         return True
     holders = [peer.name for peer in state.peers if has_stored(peer.peer_state, state.record.mark)]
@@ -123,11 +138,11 @@ def is_stored(rules: Rules, state: State) -> bool:
 
 
 def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
-    """Return whether that voter has the mark on disk.
+    """Return whether a voter's report says that the voter has this state mark on disk.
 
     A voter of an earlier release stores no marks. It counts as if it had, so that the start does
-    not wait for it. A voter in its vote embargo does not count, because it may have given a later
-    candidate a vote without this mark.
+    not wait for it. A voter that may have forgotten a promise does not count, because it may have
+    given a later candidate a vote without this mark.
     """
     if peer_state is None:
         return False
@@ -139,10 +154,10 @@ def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
 
 
 def at_boot(rules: Rules, record: Record) -> Record:
-    """Return the record with a mark for every start that may be missing in it.
+    """Return the record from disk, with a state mark for any start that it may have missed.
 
-    An earlier release has written no mark. A leader that needs no voters starts without waiting
-    for its own disk, so a crash may have lost its last mark.
+    A record of an earlier release has no mark. And a leader that needs no voters starts without
+    waiting for its own disk, so a crash may have lost its last mark.
     """
     led_last = record.led % TERM_STRIDE == rules.term_offset(rules.me)
     if record.mark is None:
@@ -157,7 +172,10 @@ def at_boot(rules: Rules, record: Record) -> Record:
 
 
 def with_mark_of(record: Record, alive: Alive) -> Record:
-    """Return the record with the mark of the leader that we follow, if that mark is newer."""
+    """Return the record with the state mark from a leader's heartbeat, if that mark is newer.
+
+    The record is returned unchanged if the mark is one that another leader wrote.
+    """
     mark = alive.peer_state.mark or StateMark(alive.term)
     is_leaders_own = mark.term % TERM_STRIDE == alive.term % TERM_STRIDE
     if is_leaders_own and mark.place > (record.mark or NO_MARK).place:
@@ -166,7 +184,7 @@ def with_mark_of(record: Record, alive: Alive) -> Record:
 
 
 def store_without_promise(state: Draft, alive: Alive) -> None:
-    """Store the leader's mark, although we may promise nothing yet.
+    """Store the state mark from a leader's heartbeat, although we may not vote or ack yet.
 
     Example: we were reinstalled a moment ago, and the leader loses its disk next. Then only our
     record says that the pool has a state.
@@ -177,7 +195,7 @@ def store_without_promise(state: Draft, alive: Alive) -> None:
 
 
 def on_stored(rules: Rules, state: Draft) -> None:
-    """Tell the leader at once that its mark is on our disk: its scheduler may wait for that."""
+    """Tell the leader at once that its state mark is on our disk, as its start may be waiting."""
     mark = state.record.mark
     if mark is not None and mark.names_state and state.leader in rules.peers:
         assert state.leader is not None

@@ -1,4 +1,4 @@
-"""These rules say what a leader waits for when daemons are stopped, and when it must not wait.
+"""This module says what a leader waits for when daemons are stopped, and when it must not wait.
 
 Administrators stop and restart the daemons in every order, and on all members at once. So a daemon
 that is away now may be back in a moment, or may stay away. The functions here only read.
@@ -9,11 +9,12 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Rules
 
 RESTART_MS = 10_000  # A daemon that is restarted is back within this time.
-SAVE_MS = 5_000  # A scheduler gets so long to save its state before its deadline, if possible.
+# If possible, a scheduler gets SAVE_MS to save its state before it is killed at its deadline.
+SAVE_MS = 5_000
 
 
 def needs_daemon(state: State) -> bool:
-    """Return whether this member leaves its leadership, and must still copy the last writes."""
+    """Return whether this leader is resigning, and needs a daemon to copy its last writes."""
     return state.leaving is not None and state.leading is not None and state.leading.started
 
 
@@ -40,10 +41,11 @@ def is_deserted(rules: Rules, state: State) -> bool:
 
 
 def patience_ms(rules: Rules, state: State) -> Millis:
-    """Return how long the last copy waits for another head node's replication daemon to appear.
+    """Return how long a resigning leader waits for a standby's replication daemon to come back.
 
-    Example: the only standby was stopped 4 s ago. It may be restarting, so the copy waits 6 s more.
-    If it was stopped a minute ago, the copy does not wait.
+    The leader needs that daemon to copy its last writes. Example: the only standby was stopped 4 s
+    ago. It may be restarting, so the leader waits 6 s more. If the standby was stopped a minute
+    ago, the leader does not wait.
     """
     silences = [
         0 if reaches(rules, peer, state.now) else state.now - peer.heard_at

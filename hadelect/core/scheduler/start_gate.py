@@ -1,13 +1,13 @@
-"""The start gate decides when a leader may start its scheduler on the replicated state.
+"""This module decides when a leader may start its scheduler on the replicated state.
 
-1. An election never waits for the state. The winner does, in these steps: it asks its replication
-   daemon for a permit (Prepare), runs HAD_PRE_START, has the voters store its mark (marks.py), and
-   starts the scheduler.
-2. Only the restart of a scheduler that has just ended goes without a new permit, because nobody
-   else has had time to change its files. After a backoff the leader asks again, unless the daemon
-   is away. After a pause it always waits for the daemon.
+1. An election never waits for the state, but the winner does. It asks its replication daemon for a
+   permit (Prepare), and runs HAD_PRE_START. Then it has the voters store its state mark (marks.py),
+   and starts the scheduler.
+2. Only the restart of a scheduler that has just ended needs no new permit, because nobody else has
+   had time to change its files. After a backoff, the leader asks again, unless the daemon is away.
+   After a pause, it always waits for the daemon.
 3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
-4. Without replication (`state.replica` is None), the functions here add nothing.
+4. Without replication (`state.replica` is None), the functions here add no step.
 """
 
 from collections.abc import Iterator
@@ -54,7 +54,11 @@ UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 
 
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Begin a start of the scheduler in the present leadership."""
+    """Begin the steps that start the scheduler on this leader.
+
+    With replication, the first step is to ask the replication daemon whether the state is ready,
+    unless its last permit is still valid.
+    """
     mine = state.replica
     if mine is None or has_permit(state, mine):
         run_hook(rules, state, cause, old)
@@ -66,7 +70,7 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
 
 
 def has_permit(state: State, mine: Replica) -> bool:
-    """Return whether the permit of the last start also covers this restart."""
+    """Return whether the scheduler may restart without asking the replication daemon again."""
     leading = state.leading
     assert leading is not None
     if state.silent_when_ready:
@@ -75,6 +79,7 @@ def has_permit(state: State, mine: Replica) -> bool:
 
 
 def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    """Ask the replication daemon to prepare the state files, so that the scheduler may start."""
     assert state.leading is not None
     run = Run(state.next_run_id(), ActionKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.leading = replace(state.leading, considered=newest_heard(state))
@@ -83,7 +88,7 @@ def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -
 
 
 def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
-    """Go on with the start, because the replication daemon has given its permit."""
+    """Go on with the scheduler's start, because the replication daemon has prepared the state."""
     mine, leading = state.replica, state.leading
     assert mine is not None
     assert leading is not None
@@ -94,6 +99,7 @@ def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
 
 
 def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    """Run HAD_PRE_START now that the state is ready. Without that hook, go on with the start."""
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.GIVEN)
     if not actions.begin_start(rules, state, cause, old):
@@ -101,7 +107,11 @@ def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None
 
 
 def after_hook(rules: Rules, state: Draft) -> None:
-    """Start the scheduler. The first start of a leadership waits for its mark."""
+    """Start the scheduler, now that HAD_PRE_START has succeeded or is not configured.
+
+    With replication, the first start of a leadership must first wait until the voters have stored
+    its state mark.
+    """
     assert state.leading is not None
     if state.replica is None or state.leading.started:
         actions.start_now(rules, state)
@@ -110,7 +120,10 @@ def after_hook(rules: Rules, state: Draft) -> None:
 
 
 def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
-    """Begin a first start anew if we have heard of a newer version since the permit."""
+    """Begin the scheduler's first start again, if a newer version of the state has become known.
+
+    The replication daemon allowed the start without knowing of that version.
+    """
     leading = state.leading
     assert leading is not None
     if state.gate.awaits_mark and heard_of_newer(state):
@@ -119,10 +132,10 @@ def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
 
 
 def heard_of_newer(state: State) -> bool:
-    """Return whether no scheduler has run yet, and the permit did not consider a newer version.
+    """Return whether a newer version of the state has become known since the start was permitted.
 
-    Example, mode none: cm2 has no copy and nobody answers. During its HAD_PRE_START, cm1 comes up
-    with a copy.
+    Always return False once the scheduler has run in this leadership. Example in mode none: cm2 has
+    no copy, and nobody answers. During cm2's HAD_PRE_START, cm1 comes up with a copy.
     """
     leading, mine = state.leading, state.replica
     assert leading is not None
@@ -133,9 +146,10 @@ def heard_of_newer(state: State) -> bool:
 
 
 def mark_start(rules: Rules, state: Draft) -> bool:
-    """Write the mark for a first start, and keep it current later. Return whether it is new.
+    """Store the term and the state on which this leader's scheduler runs, or is about to start.
 
-    The term may be raised under a running scheduler, and an operator may restore another state.
+    Return whether this state mark is new. The mark can change after the first start, because the
+    leader may take a higher term, and an operator may restore another state.
     """
     leading, mine = state.leading, state.replica
     assert leading is not None
@@ -147,20 +161,29 @@ def mark_start(rules: Rules, state: Draft) -> bool:
 
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
-    """Return the pool's id for a copy of an earlier release, or a new id for a new state."""
+    """Return the state id for a leader whose copy has none.
+
+    A copy from an earlier release gets the id that the pool already knows. Otherwise the id is new,
+    and is taken from the hash of this leadership's secret.
+    """
     pools = marks.newest(state)
     is_pools = mine.version is not None and pools.names_state
     return pools.state_id if is_pools else leading.secret_hash[:STATE_ID_DIGITS]
 
 
 def start_if_marked(rules: Rules, state: Draft) -> None:
+    """Start the waiting scheduler if enough voters have now stored this leader's state mark."""
     if state.gate.awaits_mark and marks.is_stored(rules, state):
         state.gate = Gate()
         actions.start_now(rules, state)
 
 
 def tick(rules: Rules, state: Draft) -> None:
-    """Ask again after a refusal or a silence, unless the daemon is away and need not be asked."""
+    """Repeat a failed request to prepare the state for a start, when the time for that has come.
+
+    Go on with the start instead if the last permit is enough, as when the replication daemon is
+    away during a restart.
+    """
     run, retry_at, mine = state.gate.run, state.gate.retry_at, state.replica
     if run is None or mine is None or retry_at is None or state.now < retry_at:
         return
@@ -172,7 +195,7 @@ def tick(rules: Rules, state: Draft) -> None:
 
 
 def cancel(state: Draft) -> None:
-    """Give up the start or the last copy that the leader waits for."""
+    """Cancel what the leader is waiting for: the permit or mark for a start, or the last copy."""
     gate = state.gate
     if gate.run is None and not gate.awaits_mark:
         return
@@ -182,7 +205,7 @@ def cancel(state: Draft) -> None:
 
 
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
-    """Return why the start has to wait, in words."""
+    """Return a sentence that says why the scheduler's start has to wait."""
     if state.gate.awaits_mark:
         return "the voters have not stored its start yet: see whether their disks take writes"
     wanted = missing_version(rules, state, mine)
@@ -199,7 +222,10 @@ def waits_for(rules: Rules, state: State, mine: Replica) -> str:
 def missing_version(
     rules: Rules, state: State, mine: Replica
 ) -> tuple[Version, Name | None] | None:
-    """Return the newest version that we lack, and a peer in reach that holds it, if one does."""
+    """Return the newest known version if our copy is older, and a reachable peer that has it.
+
+    The peer is None if no reachable peer has that version. Return None if our copy is the newest.
+    """
     heard = [(peer.name, copy) for peer, copy in replicas(rules, state)]
     best = newest([mine.known, *(one for _, copy in heard for one in (copy.version, copy.known))])
     if best is None or not newer(best, mine.version):
@@ -216,9 +242,10 @@ def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
 
 
 def newest_heard(state: State) -> Version | None:
-    """Return the version that the replication daemon must know of before it calls ours the newest.
+    """Return the newest version of the state that any peer has reported, or None.
 
-    The last report of a peer that is gone counts, too: our daemon may never have received it.
+    The last report of a peer that is gone counts, too. Our replication daemon may never have
+    received it, and must know of it before it calls our copy the newest.
     """
     copies = [copy for peer in state.peers if (copy := reported_copy(peer))]
     return newest(version for copy in copies for version in (copy.version, copy.known))
@@ -228,7 +255,7 @@ def newest_heard(state: State) -> Version | None:
 
 
 def prepare(rules: Rules, state: State, run: Run) -> Prepare:
-    """Return the request for a permit."""
+    """Return the request that asks the replication daemon to prepare the state for a start."""
     return Prepare(run.id, run.term, newest_heard(state), marks.last_start(rules, state).term)
 
 
@@ -259,11 +286,10 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
-    """Return whether the scheduler has ended and waits.
+    """Return whether the leader's scheduler is not running, and will not start again at once.
 
-    It may wait in a pause, in a backoff, for a restore, or for its state.
-
-    A restart at once does not count: it must not wait for a version of the last writes.
+    It may wait in a pause, in a backoff, for a restore, or for its state. A restart at once does
+    not count, because it must not wait until the last writes are recorded as a version.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
     waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
@@ -271,9 +297,10 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:
-    """Return whether a silent leader may go on without us, in mode majority.
+    """Return whether a leader that we do not hear may still be leading, because we are cut off.
 
-    That is so if we reach too few voters, and the other voters are enough for its majority.
+    That is so in mode majority if we reach too few voters, and the other voters are a majority
+    without us.
     """
     others = [name for name in rules.electorates[0] if name != rules.me]
     elsewhere = len(others) >= rules.majority
@@ -284,13 +311,14 @@ def may_lead_on(rules: Rules, state: State) -> bool:
 
 
 def writes_under(rules: Rules, state: State) -> Term:
-    """Return the term that a leader's versions carry.
+    """Return the term that this leader's new versions of the state carry.
 
-    It is not below any known term, so that these versions count as the newest.
+    This term is not below any known term, so that these versions count as the newest. Usually it is
+    the leader's own term.
 
-    In mode majority, the member with authority leads last, even if its term is below an earlier
-    one. That happens when members lost their records. The fencing token stays the term that was
-    voted for. (In mode none the leadership itself gets a higher term.)
+    In mode majority, a leader can have a lower term than an earlier leader if members have lost
+    their records. Its versions then get a higher term, while the fencing token stays the term that
+    was voted for. In mode none, the leadership itself takes a higher term.
     """
     forgotten = [copy.forgotten_term for _, copy in replicas(rules, state)]
     known = max([term_known_to(state.replica), marks.newest(state).term, *forgotten])
@@ -304,13 +332,15 @@ def writes_under(rules: Rules, state: State) -> Term:
 
 
 def owes_flush(state: State, leading: LeaderState) -> bool:
-    """Return whether a scheduler was started in this leadership, and no Flush was requested yet."""
+    """Return whether this leader must still ask for its scheduler's last writes to be copied."""
     return state.replica is not None and leading.started and not state.gate.flushed
 
 
 def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Copy the last state to the successor. Without a link to it, copy to any member: the successor
-    may get the state from there.
+    """Ask the replication daemon to copy the scheduler's last writes to the successor.
+
+    If the daemon cannot reach the successor, any other head node will do. The successor may get the
+    state from there.
     """
     to = None if no_link(rules, state, leaving.successor) else leaving.successor
     run = Run(state.next_run_id(), ActionKind.FLUSH_STATE, state.term, leaving.cause, rules.me, to)
@@ -320,7 +350,7 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Store that this leadership ends on purpose, so that lost writes of it raise an alarm."""
+    """Store that this leadership ends on purpose, so that a loss of its writes raises an alarm."""
     assert state.leading is not None
     if state.replica is None or not state.leading.started or leaving.cause not in PLANNED:
         return
@@ -333,14 +363,14 @@ def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None
 
 
 def is_current(rules: Rules, state: State) -> bool:
-    """Return whether our copy is good enough to ask for the leadership."""
+    """Return whether our copy of the state is recent enough for a planned move to this member."""
     return state.replica is None or not too_old(rules, state, state.replica)
 
 
 def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
-    """Return whether a copy would delay or spoil a planned move.
+    """Return whether a head node's copy is too far behind for a planned move to that head node.
 
-    A missing copy does so only if some member has a copy.
+    A missing copy is too old only if some member has a copy.
     """
     if state.replica is None or copy is None:
         return False
@@ -351,9 +381,9 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:
-    """Return why the replication daemons of that member and ours cannot talk, or "" if they can.
+    """Return why our replication daemon cannot talk to that of the member `name`, or "" if it can.
 
-    The word of either daemon is enough. Members of earlier releases do not report this.
+    The report of either daemon is enough. Members of earlier releases do not report this.
     """
     if state.replica is None or name is None:
         return ""
@@ -363,10 +393,10 @@ def no_link(rules: Rules, state: State, name: Name | None) -> str:
 
 
 def successor(rules: Rules, state: State) -> Name | None:
-    """Return the member to resign to.
+    """Return the head node to which this leader should hand over, or None if no peer could lead.
 
-    That is the first in turn that can get our last changes and whose copy is not too old. If there
-    is no such member, it is the first in turn.
+    A head node is preferred if it can receive our last changes and its copy is not too old. Among
+    equals, ready head nodes come first, and then the order of HAD_LIST decides.
     """
     fresh = (
         peer
@@ -378,12 +408,13 @@ def successor(rules: Rules, state: State) -> Name | None:
 
 
 def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
-    """Return a member that could start when we cannot, or None.
+    """Return a head node that could start on its own copy when this leader cannot start, or None.
 
-    Neither we nor a peer that we reach may have a newer copy than that member.
+    Neither we nor a peer that we reach may have a newer copy than that head node.
 
-    A daemon that has heard of our leadership no longer says "ready", since we might have written.
-    So it is enough that we have a problem and that member has none.
+    A replication daemon that has heard of our leadership stops calling its copy ready, because we
+    might have written since. So it is also enough that our copy has a problem and that head node's
+    copy has none.
     """
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
@@ -415,7 +446,7 @@ def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why that member could not start on its copy soon, or "" if it could."""
+    """Return why the head node `to` could not start soon on its copy, or "" if it could."""
     theirs = reported_copy(state.peer(to)) if to is not None and state.replica else None
     if theirs is not None and theirs.hindrance:
         return f"{to} may not start on the state: {theirs.hindrance}; --force moves anyway"
@@ -427,9 +458,10 @@ def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
-    """Return whether a planned move may fail now only because a replication daemon is away.
+    """Return whether trouble with a replication daemon stands in the way of a move to `to`.
 
-    A daemon that is restarted is back in a moment.
+    The caller may wait a moment before it asks for the move, because a daemon that is being
+    restarted is back soon.
     """
     mine, to = state.replica, to or successor(rules, state)
     if mine is None or state.leading is None or to not in rules.peers:
@@ -440,7 +472,7 @@ def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
 
 
 def at_risk(rules: Rules, state: State, to: Name | None) -> str:
-    """Return in words what may be lost if our last changes reach nobody."""
+    """Return a sentence that says what may be lost if this leader's last changes reach nobody."""
     theirs = copy_of(state, state.peer(to), state.now) if to is not None else None
     if theirs is None or theirs.version is None:
         return f"what {rules.identity.controllee} wrote last may be lost"
@@ -448,7 +480,7 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def age(copy: Replica) -> str:
-    """Return a copy's age in words, like `7.42, 3.1 s behind`."""
+    """Return a copy's version and lag as text, such as `7.42, 3.1 s behind`, or else `none`."""
     if copy.version is None:
         return "none"
     return f"{copy.version}, {lag_in_words(seconds(copy.lag_ms))}"
