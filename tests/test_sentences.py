@@ -27,7 +27,7 @@ FOREIGN = {
         "|[Tt]imed? out|Connection reset|End of File",
     },
     "cli/targets.py": {"too long"},  # Python
-    "runtime/admin/control.py": {"failed to connect"},  # gRPC
+    "runtime/admin/commands.py": {"failed to connect"},  # gRPC
     "runtime/admin/health.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
     "runtime/net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),

@@ -37,7 +37,8 @@ from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.runtime import driver
 from hadelect.runtime.activation import Activator
-from hadelect.runtime.admin.control import CommandDeps, Commands, ControlService, Watchers
+from hadelect.runtime.admin.commands import CommandDeps, Commands
+from hadelect.runtime.admin.control_service import ControlService
 from hadelect.runtime.admin.drill import Drill, DrillDeps
 from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView, served
@@ -55,6 +56,7 @@ from hadelect.runtime.admin.status import (
     status_of,
 )
 from hadelect.runtime.admin.timeline import PoolHistory
+from hadelect.runtime.admin.watchers import Watchers
 from hadelect.runtime.clock import wall_clock
 from hadelect.runtime.driver import Driver, Observer, Pulse, SupervisorPort, World
 from hadelect.runtime.foreign import ForeignWatch, LeadsBeside

@@ -28,7 +28,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.admin import control
+from hadelect.runtime.admin import commands, watchers
 from tests.configs import replicating
 from tests.runtime.members import DEADLINE, Running, agreed, led, pool_of, until
 
@@ -261,12 +261,12 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
         driver.hear(ReplicaChanged(apart))
         async with unix(leader) as channel:
             stub = ControlStub(channel)
-            monkeypatch.setattr(control, "RESTART_SECONDS", 0.01)
+            monkeypatch.setattr(commands, "RESTART_SECONDS", 0.01)
             request = HandoverRequest(dry_run=True, wait_seconds=4 * DEADLINE)
             for refused in (await stub.Handover(request), await stub.Drain(DrainRequest())):
                 assert not refused.ok
                 assert "cannot talk: no answer" in refused.text
-            monkeypatch.setattr(control, "RESTART_SECONDS", DEADLINE)
+            monkeypatch.setattr(commands, "RESTART_SECONDS", DEADLINE)
             answer = asyncio.ensure_future(stub.Handover(request))
             await until(lambda: driver._waiters)
             driver.hear(ReplicaChanged(copy))
@@ -323,7 +323,7 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """At once, and again after a change; one more than there are seats is refused."""
-    monkeypatch.setattr(control, "MOST_WATCHERS", 2)
+    monkeypatch.setattr(watchers, "MOST_WATCHERS", 2)
     async with pool_of(tmp_path) as pool:
         leader = await led(pool)
         watched = next(r for r in pool if r is not leader)

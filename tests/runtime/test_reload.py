@@ -22,7 +22,7 @@ from hadelect.core.vocabulary import ActionKind, Role
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import reload as reload_module
-from hadelect.runtime.admin import control
+from hadelect.runtime.admin import commands
 from hadelect.runtime.admin.status import status_dict
 from tests.certificates import certify
 from tests.runtime.members import LONG, Running, addresses, config_of, led, pool_of, until
@@ -517,8 +517,8 @@ async def test_a_standby_counts_all_that_agreed_on_a_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It knows the new lease before the others have reported that they know it."""
-    monkeypatch.setattr(control, "AGREE_SECONDS", LONG)
-    monkeypatch.setattr(control, "REPORT_SECONDS", LONG)
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
+    monkeypatch.setattr(commands, "REPORT_SECONDS", LONG)
     async with pool_of(tmp_path, 3, written) as pool:
         leader = await led(pool)
         await until(lambda: all(one.member.driver.state.record.config for one in pool))

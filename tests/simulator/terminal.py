@@ -1,6 +1,6 @@
 """An operator at a terminal: types commands on any machine, and reads `status` there.
 
-A command goes its way as `runtime/admin/control.py` and `cli/` send it: to the leader if this
+A command goes its way as `runtime/admin/commands.py` and `cli/` send it: to the leader if this
 member follows one, and with a dry run before a handover that is only its first step.
 """
 

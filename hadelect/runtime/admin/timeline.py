@@ -22,7 +22,7 @@ from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Name, Role
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.admin.control import CommandDeps
+from hadelect.runtime.admin.commands import CommandDeps
 from hadelect.runtime.admin.status import leads_or_follows
 from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.net.transport import Unresolvable, reason

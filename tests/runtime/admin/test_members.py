@@ -10,7 +10,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.admin import control
+from hadelect.runtime.admin import commands
 from tests.runtime.members import LONG, Running, addresses, agreed, led, pool_of, until
 from tests.runtime.test_member import unix
 from tests.runtime.test_reload import asked, written
@@ -74,7 +74,7 @@ async def test_a_reload_tells_the_lease_of_the_pool(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """From the pool's lease to the one that is used. An unchanged file proposes nothing."""
-    monkeypatch.setattr(control, "AGREE_SECONDS", LONG)
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
     async with pool_of(tmp_path, 2, written) as pool:
         leader, (standby,) = await settled(pool)
         leader.file = lambda: replace(written(leader.config, HAD_LEASE_DURATION="20"), lease=15)

@@ -13,7 +13,7 @@ from hadelect.core.messages import Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
 from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
-from hadelect.runtime.admin.control import OPERATE
+from hadelect.runtime.admin.commands import OPERATE
 from hadelect.runtime.net.session import Handshake, HandshakeRefused
 from hadelect.runtime.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
 from hadelect.runtime.net.wire import PROTOCOL, Opened, ProtocolError, Wire

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from hadelect.pb.control_pb2 import HistoryRequest
-from hadelect.runtime.admin.control import HISTORIES, OF_ONE_ADDRESS, ControlService
+from hadelect.runtime.admin.control_service import HISTORIES, OF_ONE_ADDRESS, ControlService
 from hadelect.runtime.telemetry.history import Busy, History, HistoryReader, excerpt
 
 

@@ -1,10 +1,14 @@
-"""The Control service: watchers of the pool, and operators' commands."""
+"""Operators' commands: carried out here, or forwarded to the right member.
+
+1. A command is forwarded only once. A member that gets one from another member obeys or
+   refuses; it forwards nothing.
+2. Every command is answered in limited time, with what was done or why not.
+"""
 
 import asyncio
 import contextlib
 import time
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import grpc
@@ -19,9 +23,8 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.membership.pool_config import force_refusal
 from hadelect.core.messages import Facts
 from hadelect.core.queries import reached, unfit_because
-from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import lacks_daemon, successor
-from hadelect.core.state import PeerView, State
+from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import (
     LONGEST_REASON,
@@ -38,160 +41,27 @@ from hadelect.pb.control_pb2 import (
     DrainRequest,
     DrillRequest,
     ExplainReply,
-    ExplainRequest,
     HandoverRequest,
-    HistoryReply,
-    HistoryRequest,
     HoldRequest,
     ReloadedVariable,
     ReloadReply,
-    ReloadRequest,
     RestartRequest,
     RestoreStateRequest,
     RetryRequest,
     SetActivationRequest,
     StatusReply,
-    StatusRequest,
 )
-from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
-from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.driver import Driver
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
 from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire, put_facts, take_facts
-from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.reload import Outcome
 from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
-from hadelect.runtime.telemetry.history import Busy, HistoryReader
-
-# --- Watchers get the status at once and after every change, and must never delay an Alive ---
-#
-# 1. The number of watchers is limited.
-# 2. One reply is made per change, for all. After every BATCH watchers the loop runs other work.
-# 3. A slow watcher misses outdated replies, and delays nobody.
-
-MOST_WATCHERS = 1024
-BATCH = 64
-
-
-class TooManyWatchers(Exception):
-    """There is no room for one more."""
-
-
-class Watcher:
-    """One watcher: holds the newest reply it has not read."""
-
-    def __init__(self, first: StatusReply) -> None:
-        self._news: StatusReply | None = first
-        self._wanted: asyncio.Future[None] | None = None
-
-    def tell(self, reply: StatusReply) -> None:
-        self._news = reply
-        if self._wanted is not None and not self._wanted.done():
-            self._wanted.set_result(None)
-
-    async def next(self) -> StatusReply:
-        while self._news is None:
-            self._wanted = asyncio.get_running_loop().create_future()
-            await self._wanted
-        news, self._news = self._news, None
-        return news
-
-
-class Watchers(Observer):
-    """All watchers. Tells them when a step has changed something that they can see."""
-
-    def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
-        self.rules = rules
-        self._reply = reply
-        self._watching: dict[int, Watcher] = {}
-        self._next = 0
-        self._changed = False
-        self._telling: asyncio.Task[None] | None = None
-
-    def __len__(self) -> int:
-        return len(self._watching)
-
-    def take(self) -> tuple[int, Watcher]:
-        """Raises TooManyWatchers."""
-        if len(self._watching) >= MOST_WATCHERS:
-            raise TooManyWatchers(
-                f"{MOST_WATCHERS} watchers are served already; ask another member, or try later"
-            )
-        self._next += 1
-        watcher = Watcher(self._reply())
-        self._watching[self._next] = watcher
-        return self._next, watcher
-
-    def leave(self, number: int) -> None:
-        self._watching.pop(number, None)
-
-    def stepped(self, old: State, new: State) -> None:
-        if not self._watching or self._visible(old) == self._visible(new):
-            return
-        self._changed = True
-        if self._telling is None or self._telling.done():
-            self._telling = asyncio.get_running_loop().create_task(self._tell_all())
-
-    async def _tell_all(self) -> None:
-        while self._changed:
-            self._changed = False
-            reply = self._reply()
-            for count, watcher in enumerate(list(self._watching.values()), start=1):
-                watcher.tell(reply)
-                if count % BATCH == 0:
-                    await asyncio.sleep(0)
-
-    def _visible(self, state: State) -> object:
-        """Everything whose change is worth a new reply. Times that only pass are left out."""
-        return (
-            state.role,
-            state.term,
-            state.leader,
-            state.controllee,
-            state.record.drained_because if state.record.drained else None,
-            unfit_because(self.rules, state),
-            (state.check.failures, state.check.because),
-            _copy(state.replica),
-            reached(self.rules, state, state.now),
-            tuple(_shown_of(peer) for peer in state.peers),
-        )
-
-
-def _shown_of(peer: PeerView) -> object:
-    peer_state = peer.peer_state
-    if peer_state is None:
-        return (peer.version, peer.refused_because)
-    return (
-        peer.version,
-        peer.refused_because,
-        peer_state.role,
-        peer_state.term,
-        peer_state.leader,
-        peer_state.vote_embargoed,
-        peer_state.fit,
-        peer_state.unfit_because,
-        peer_state.drained,
-        peer_state.unready_because,
-        peer_state.faults,
-        peer_state.controllee,
-        _copy(peer_state.replica),
-    )
-
-
-def _copy(replica: Replica | None) -> object:
-    """Without the lag, which changes all the time."""
-    return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
-
-
-# --- Operators' commands: carried out here, or forwarded to the right member ---
-#
-# 1. A command is forwarded only once. A member that gets one from another member obeys or
-#    refuses; it forwards nothing.
-# 2. Every command is answered in limited time, with what was done or why not.
 
 OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
@@ -707,175 +577,6 @@ def _because(why: str, operator: str, otherwise: str) -> str:
     return printable(words)
 
 
-# --- The Control service: anybody may read; commands come only through the Unix socket ---
-#
-# 1. Over TCP no command is accepted; the refusal names the remedy.
-# 2. A command for another member is forwarded to it, once.
-# 3. A history reply takes memory until the caller has read it. So only few are sent over TCP at
-#    a time.
-
-RELOAD_SECONDS = PATIENCE_SECONDS + 1
-HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
-
-
-class ControlService(ControlServicer):
-    def __init__(
-        self,
-        commands: Commands,
-        watchers: Watchers,
-        archive: HistoryReader,
-        reload: Callable[[str], Awaitable[Outcome]],
-    ) -> None:
-        self._reload = reload
-        self._commands = commands
-        self._watchers = watchers
-        self._archive = archive
-        self._histories = Counter[str]()  # History replies on their way, by address.
-
-    async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
-        return self._commands.status()
-
-    async def Watch(  # noqa: N802
-        self, request: StatusRequest, context: Any
-    ) -> AsyncIterator[StatusReply]:
-        try:
-            number, watcher = self._watchers.take()
-        except TooManyWatchers as full:
-            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, str(full))
-            return
-        try:
-            while True:
-                yield await watcher.next()
-        finally:
-            self._watchers.leave(number)
-
-    async def Explain(self, request: ExplainRequest, context: Any) -> ExplainReply:  # noqa: N802
-        reply = self._commands.explain(request.member)
-        if reply is None:
-            words = stranger(request.member[:255] or self._commands.me)
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
-            raise AssertionError  # Not reached: abort raises.
-        return reply
-
-    async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
-        try:
-            self._count_history(context)
-            found = await self._archive.read(request.cursor, request.since)
-        except (Busy, OSError) as error:
-            code = grpc.StatusCode.RESOURCE_EXHAUSTED
-            await context.abort(code, f"the history cannot be read now: {error}")
-            raise AssertionError from error  # Not reached: abort raises.
-        return HistoryReply(
-            member=self._commands.me,
-            lines=found.lines,
-            cursor=found.cursor,
-            more=found.more,
-            damaged=found.damaged,
-            half_written=found.half_written,
-            wall_clock=time.time(),
-        )
-
-    def _count_history(self, context: Any) -> None:
-        """Count this reply until it has arrived or the caller is gone. Raises Busy."""
-        if is_local(context):
-            return
-        address = transport.caller(context)
-        if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
-            raise Busy("too many are reading it; try again, or on that host")
-        self._histories[address] += 1
-
-        def over(_: object) -> None:
-            self._histories -= Counter([address])  # This also removes an address without replies.
-
-        context.add_done_callback(over)
-
-    async def Handover(self, request: HandoverRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.handover(request)
-
-    async def Drain(self, request: DrainRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drain(request)
-
-    async def Retry(self, request: RetryRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.retry(request)
-
-    async def ChangeMembers(  # noqa: N802
-        self, request: ChangeMembersRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.change_members(request)
-
-    async def Hold(self, request: HoldRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.hold(request)
-
-    async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.restart(request)
-
-    async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drill(request)
-
-    async def RestoreState(  # noqa: N802
-        self, request: RestoreStateRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.restore_state(request)
-
-    async def SetActivation(  # noqa: N802
-        self, request: SetActivationRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.set_activation(request)
-
-    async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
-        await self._require_socket(context)
-        before = self._commands.leases()
-        try:
-            async with asyncio.timeout(RELOAD_SECONDS):
-                reply = reply_of(await self._reload(request.operator))
-        except TimeoutError:
-            hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
-            return ReloadReply(ok=False, problems=[hangs])
-        await self._commands.agree_on_lease(reply, before)
-        return reply
-
-    async def _require_socket(self, context: Any) -> None:
-        if not is_local(context):
-            await context.abort(
-                grpc.StatusCode.PERMISSION_DENIED,
-                "commands are taken on the Unix socket only (HAD_CONTROL_SOCKET); give this one on"
-                f" the host of {self._commands.me}, as a user who may write that socket",
-            )
-
-
 def restarted(state: State) -> bool:
     """Whether a restart that an operator asked for is over, well or not."""
     return state.leading is None or state.leaving is not None or not state.leading.restarting
-
-
-def is_local(context: Any) -> bool:
-    """Whether the caller came through the Unix socket."""
-    return str(context.peer()).startswith("unix:")
-
-
-def reply_of(reload: Outcome) -> ReloadReply:
-    variables = [
-        ReloadedVariable(
-            name=item.name,
-            old=item.old,
-            new=item.new,
-            outcome=outcome(item.change),
-            remedy=remedy(item.change).lstrip(": "),
-        )
-        for item in reload.differences
-    ]
-    return ReloadReply(
-        ok=not reload.problems,
-        variables=variables,
-        problems=reload.problems,
-        warnings=reload.warnings,
-    )

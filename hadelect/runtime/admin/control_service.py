@@ -1,0 +1,206 @@
+"""The Control service: anybody may read; commands come only through the Unix socket.
+
+1. Over TCP no command is accepted; the refusal names the remedy.
+2. A command for another member is forwarded to it, once.
+3. A history reply takes memory until the caller has read it. So only few are sent over TCP at
+   a time.
+"""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from hadelect.core.texts.sentences import stranger
+from hadelect.pb.control_pb2 import (
+    ChangeMembersRequest,
+    CommandReply,
+    DrainRequest,
+    DrillRequest,
+    ExplainReply,
+    ExplainRequest,
+    HandoverRequest,
+    HistoryReply,
+    HistoryRequest,
+    HoldRequest,
+    ReloadedVariable,
+    ReloadReply,
+    ReloadRequest,
+    RestartRequest,
+    RestoreStateRequest,
+    RetryRequest,
+    SetActivationRequest,
+    StatusReply,
+    StatusRequest,
+)
+from hadelect.pb.control_pb2_grpc import ControlServicer
+from hadelect.runtime.admin.commands import Commands
+from hadelect.runtime.admin.watchers import TooManyWatchers, Watchers
+from hadelect.runtime.net import transport
+from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.telemetry.history import Busy, HistoryReader
+
+RELOAD_SECONDS = PATIENCE_SECONDS + 1
+HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
+
+
+class ControlService(ControlServicer):
+    def __init__(
+        self,
+        commands: Commands,
+        watchers: Watchers,
+        archive: HistoryReader,
+        reload: Callable[[str], Awaitable[Outcome]],
+    ) -> None:
+        self._reload = reload
+        self._commands = commands
+        self._watchers = watchers
+        self._archive = archive
+        self._histories = Counter[str]()  # History replies on their way, by address.
+
+    async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
+        return self._commands.status()
+
+    async def Watch(  # noqa: N802
+        self, request: StatusRequest, context: Any
+    ) -> AsyncIterator[StatusReply]:
+        try:
+            number, watcher = self._watchers.take()
+        except TooManyWatchers as full:
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, str(full))
+            return
+        try:
+            while True:
+                yield await watcher.next()
+        finally:
+            self._watchers.leave(number)
+
+    async def Explain(self, request: ExplainRequest, context: Any) -> ExplainReply:  # noqa: N802
+        reply = self._commands.explain(request.member)
+        if reply is None:
+            words = stranger(request.member[:255] or self._commands.me)
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
+            raise AssertionError  # Not reached: abort raises.
+        return reply
+
+    async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
+        try:
+            self._count_history(context)
+            found = await self._archive.read(request.cursor, request.since)
+        except (Busy, OSError) as error:
+            code = grpc.StatusCode.RESOURCE_EXHAUSTED
+            await context.abort(code, f"the history cannot be read now: {error}")
+            raise AssertionError from error  # Not reached: abort raises.
+        return HistoryReply(
+            member=self._commands.me,
+            lines=found.lines,
+            cursor=found.cursor,
+            more=found.more,
+            damaged=found.damaged,
+            half_written=found.half_written,
+            wall_clock=time.time(),
+        )
+
+    def _count_history(self, context: Any) -> None:
+        """Count this reply until it has arrived or the caller is gone. Raises Busy."""
+        if is_local(context):
+            return
+        address = transport.caller(context)
+        if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
+            raise Busy("too many are reading it; try again, or on that host")
+        self._histories[address] += 1
+
+        def over(_: object) -> None:
+            self._histories -= Counter([address])  # This also removes an address without replies.
+
+        context.add_done_callback(over)
+
+    async def Handover(self, request: HandoverRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.handover(request)
+
+    async def Drain(self, request: DrainRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.drain(request)
+
+    async def Retry(self, request: RetryRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.retry(request)
+
+    async def ChangeMembers(  # noqa: N802
+        self, request: ChangeMembersRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.change_members(request)
+
+    async def Hold(self, request: HoldRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.hold(request)
+
+    async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.restart(request)
+
+    async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
+        await self._require_socket(context)
+        return await self._commands.drill(request)
+
+    async def RestoreState(  # noqa: N802
+        self, request: RestoreStateRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.restore_state(request)
+
+    async def SetActivation(  # noqa: N802
+        self, request: SetActivationRequest, context: Any
+    ) -> CommandReply:
+        await self._require_socket(context)
+        return await self._commands.set_activation(request)
+
+    async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
+        await self._require_socket(context)
+        before = self._commands.leases()
+        try:
+            async with asyncio.timeout(RELOAD_SECONDS):
+                reply = reply_of(await self._reload(request.operator))
+        except TimeoutError:
+            hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
+            return ReloadReply(ok=False, problems=[hangs])
+        await self._commands.agree_on_lease(reply, before)
+        return reply
+
+    async def _require_socket(self, context: Any) -> None:
+        if not is_local(context):
+            await context.abort(
+                grpc.StatusCode.PERMISSION_DENIED,
+                "commands are taken on the Unix socket only (HAD_CONTROL_SOCKET); give this one on"
+                f" the host of {self._commands.me}, as a user who may write that socket",
+            )
+
+
+def is_local(context: Any) -> bool:
+    """Whether the caller came through the Unix socket."""
+    return str(context.peer()).startswith("unix:")
+
+
+def reply_of(reload: Outcome) -> ReloadReply:
+    variables = [
+        ReloadedVariable(
+            name=item.name,
+            old=item.old,
+            new=item.new,
+            outcome=outcome(item.change),
+            remedy=remedy(item.change).lstrip(": "),
+        )
+        for item in reload.differences
+    ]
+    return ReloadReply(
+        ok=not reload.problems,
+        variables=variables,
+        problems=reload.problems,
+        warnings=reload.warnings,
+    )

@@ -1,0 +1,129 @@
+"""Watchers get the status at once and after every change, and must never delay an Alive.
+
+1. The number of watchers is limited.
+2. One reply is made per change, for all. After every BATCH watchers the loop runs other work.
+3. A slow watcher misses outdated replies, and delays nobody.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+from hadelect.core.queries import reached, unfit_because
+from hadelect.core.replication.versions import Replica
+from hadelect.core.state import PeerView, State
+from hadelect.core.vocabulary import Rules
+from hadelect.pb.control_pb2 import StatusReply
+from hadelect.runtime.driver import Observer
+
+MOST_WATCHERS = 1024
+BATCH = 64
+
+
+class TooManyWatchers(Exception):
+    """There is no room for one more."""
+
+
+class Watcher:
+    """One watcher: holds the newest reply it has not read."""
+
+    def __init__(self, first: StatusReply) -> None:
+        self._news: StatusReply | None = first
+        self._wanted: asyncio.Future[None] | None = None
+
+    def tell(self, reply: StatusReply) -> None:
+        self._news = reply
+        if self._wanted is not None and not self._wanted.done():
+            self._wanted.set_result(None)
+
+    async def next(self) -> StatusReply:
+        while self._news is None:
+            self._wanted = asyncio.get_running_loop().create_future()
+            await self._wanted
+        news, self._news = self._news, None
+        return news
+
+
+class Watchers(Observer):
+    """All watchers. Tells them when a step has changed something that they can see."""
+
+    def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
+        self.rules = rules
+        self._reply = reply
+        self._watching: dict[int, Watcher] = {}
+        self._next = 0
+        self._changed = False
+        self._telling: asyncio.Task[None] | None = None
+
+    def __len__(self) -> int:
+        return len(self._watching)
+
+    def take(self) -> tuple[int, Watcher]:
+        """Raises TooManyWatchers."""
+        if len(self._watching) >= MOST_WATCHERS:
+            raise TooManyWatchers(
+                f"{MOST_WATCHERS} watchers are served already; ask another member, or try later"
+            )
+        self._next += 1
+        watcher = Watcher(self._reply())
+        self._watching[self._next] = watcher
+        return self._next, watcher
+
+    def leave(self, number: int) -> None:
+        self._watching.pop(number, None)
+
+    def stepped(self, old: State, new: State) -> None:
+        if not self._watching or self._visible(old) == self._visible(new):
+            return
+        self._changed = True
+        if self._telling is None or self._telling.done():
+            self._telling = asyncio.get_running_loop().create_task(self._tell_all())
+
+    async def _tell_all(self) -> None:
+        while self._changed:
+            self._changed = False
+            reply = self._reply()
+            for count, watcher in enumerate(list(self._watching.values()), start=1):
+                watcher.tell(reply)
+                if count % BATCH == 0:
+                    await asyncio.sleep(0)
+
+    def _visible(self, state: State) -> object:
+        """Everything whose change is worth a new reply. Times that only pass are left out."""
+        return (
+            state.role,
+            state.term,
+            state.leader,
+            state.controllee,
+            state.record.drained_because if state.record.drained else None,
+            unfit_because(self.rules, state),
+            (state.check.failures, state.check.because),
+            _copy(state.replica),
+            reached(self.rules, state, state.now),
+            tuple(_shown_of(peer) for peer in state.peers),
+        )
+
+
+def _shown_of(peer: PeerView) -> object:
+    peer_state = peer.peer_state
+    if peer_state is None:
+        return (peer.version, peer.refused_because)
+    return (
+        peer.version,
+        peer.refused_because,
+        peer_state.role,
+        peer_state.term,
+        peer_state.leader,
+        peer_state.vote_embargoed,
+        peer_state.fit,
+        peer_state.unfit_because,
+        peer_state.drained,
+        peer_state.unready_because,
+        peer_state.faults,
+        peer_state.controllee,
+        _copy(peer_state.replica),
+    )
+
+
+def _copy(replica: Replica | None) -> object:
+    """Without the lag, which changes all the time."""
+    return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
