@@ -18,7 +18,7 @@ from hadelect.config.schema import VARIABLES, Change
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.runtime.net.tls import KeyPair, TlsError, read_and_try
-from hadelect.runtime.supervisor_client import next_program
+from hadelect.runtime.supervisor_messages import next_program
 from hadelect.runtime.telemetry import log
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.supervisor.packets import Body

@@ -1,44 +1,56 @@
 """The daemon's side of the connection to its supervisor: sends commands, receives events, and
 checks that supervisor and init do their work in time.
+
+1. The daemon does not rely on supervisor or init being awake. It kills the tree itself, through
+   its own fence, in three cases: `extended` does not acknowledge a start or extend in time (any
+   other message may be older); the deadline passes without a report that the tree has ended; the
+   supervisor is gone. It reports STOPPED only when the tree is gone.
+2. Before such a STOPPED the daemon sends `stop` to the supervisor. If the supervisor wakes up, it
+   then ignores a `start` that still waits in front of that `stop`
+   (supervisor.drop_cancelled_starts).
+3. Only the supervisor can reveal the secret of a term.
 """
 
 import asyncio
 import os
-import pwd
 import socket
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from hadelect.config.errors import printable
-from hadelect.config.model import ActionSpec, Config, ControlleeSpec
-from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
-from hadelect.core.events import (
-    ActionFinished,
-    ControlleeChanged,
-    Event,
-    OrphanStillRunning,
-    SupervisorReady,
-)
+from hadelect.config.model import Config
+from hadelect.core.effects import ChangeTerm, EndLeadership, EndRun, Extend, Start
+from hadelect.core.events import ControlleeChanged, Event, OrphanStillRunning, SupervisorReady
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import PLANNED, ActionKind, ControlleeState, Outcome, Term
+from hadelect.core.vocabulary import ControlleeState, Term
+from hadelect.runtime.supervisor_acks import AckTracker, patience_ms, slack_ms
+from hadelect.runtime.supervisor_actions import Actions
+from hadelect.runtime.supervisor_messages import (
+    adjust_body,
+    configure_body,
+    ended,
+    released,
+    stop_body,
+    stop_failed,
+    with_stderr,
+)
 from hadelect.runtime.telemetry.log import OnOutput, OutputReader, readers
-from hadelect.schedulers.table import default_environment, with_built_in_probe
 from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
 from hadelect.supervisor.linux import boottime_ms, has_ended
 from hadelect.supervisor.packets import Body, JunkError, Packet, number, prose, text, truth
-from hadelect.supervisor.spec import ConfigurationError, Spec
-
-# --- Commands to the supervisor, and how its answers are read ---
+from hadelect.supervisor.spec import Spec
 
 if TYPE_CHECKING:
     from hadelect.supervisor.fence import Fence
     from hadelect.supervisor.spec import External
 
-
-LINES_SHOWN, WORDS_SHOWN = 3, 150  # Of the scheduler's stderr, and characters of each line.
+LINES_SHOWN = 3  # Of the scheduler's stderr.
+LATE_MS = 20  # If woken later than this, give the others the same time to wake.
+PROOF_WAIT_S = 0.02  # After our own kill, how long to wait for the supervisor's secret.
+_RUNNING, _STOPPED = ControlleeState.RUNNING, ControlleeState.STOPPED
+_STOP_FAILED = ControlleeState.STOP_FAILED
 
 
 class AsyncClock:
@@ -46,10 +58,6 @@ class AsyncClock:
 
     def after(self, length_ms: int, act: Callable[[], None]) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(length_ms / 1000, act)
-
-
-def stop_body(term: int, because: str, *, kill: bool) -> Body:
-    return {"do": "stop", "term": term, "kill": kill, "because": because}
 
 
 def socket_of(fd: int) -> socket.socket:
@@ -67,95 +75,6 @@ def shut(sock: socket.socket) -> None:
         return  # The other end has closed it already.
 
 
-def released(body: Body) -> ControlleeChanged:
-    """The supervisor's answer to our stop. Raises JunkError."""
-    return ControlleeChanged(
-        Term(number(body, "term")),
-        ControlleeState.STOPPED,
-        because=prose(body, "because"),
-        asked=True,
-        secret=text(body, "secret"),
-        next_secret_hash=text(body, "next_secret_hash"),
-    )
-
-
-def ended(term: Term, body: Body) -> ControlleeChanged:
-    """The scheduler ended without our order. Raises JunkError."""
-    return ControlleeChanged(
-        term,
-        ControlleeState.STOPPED,
-        because=prose(body, "because"),
-        exec_failed=truth(body, "exec_failed"),
-        lacks_state=body.get("lacks_state") is True,  # An older supervisor does not send it.
-    )
-
-
-def with_stderr(because: str, lines: Iterable[str]) -> str:
-    """Why the scheduler ended, with its last words; they may hold any characters."""
-    text = " / ".join(printable(line)[:WORDS_SHOWN] for line in lines)
-    return f"{because}; stderr: {text}" if text else because
-
-
-def stop_failed(body: Body) -> ControlleeChanged:
-    """Raises JunkError."""
-    term, because = Term(number(body, "term")), prose(body, "because")
-    return ControlleeChanged(term, ControlleeState.STOP_FAILED, because=because)
-
-
-def program_body(config: Config) -> Body:
-    """What a start runs.
-
-    Raises ValueError, with the remedy, if the scheduler's user does not exist. The user is looked
-    up here: a directory service may hang, and the supervisor must not.
-    """
-    controllee = config.controllee
-    argv = () if config.witness else controllee.argv
-    return {
-        "argv": list(argv),
-        "environment": [list(pair) for pair in controllee.environment],
-        "defaults": [list(pair) for pair in default_environment(config).items()],
-        "user": user_of(controllee) if argv and controllee.user else None,
-    }
-
-
-def next_program(config: Config) -> Body | None:
-    """What the next start runs after a reload. None: nothing of ours (a witness, another manager).
-
-    Raises ValueError, with the remedy, if its user does not exist or we may not start it as that.
-    """
-    if config.witness or config.controllee.external:
-        return None
-    try:
-        Spec(configure_body(config)).check_user()
-    except ConfigurationError as error:
-        raise ValueError(str(error)) from error
-    return program_body(config)
-
-
-def configure_body(config: Config) -> Body:
-    """Build the configuration for the supervisor. Raises ValueError as `program_body`."""
-    controllee = config.controllee
-    return {
-        "do": "configure",
-        "state_dir": str(config.state_dir),
-        "pool": config.pool,
-        "member": config.me.name,
-        "controllee": controllee.name,
-        **program_body(config),
-        "external": None if config.witness else _external(controllee),
-        **_ending(controllee),
-        "state_lock": str(config.state_lock) if config.replication else "",
-        "address": config.service_address.packed.hex() if config.service_address else "",
-        "fence": config.fence_tree,
-        "may_be_unfenced": config.arbitration == "none" or config.allow_unfenced,
-    }
-
-
-def adjust_body(config: Config, program: Body | None) -> Body:
-    """The part of the configuration that a reload may change while the scheduler runs."""
-    return {"do": "adjust", **_ending(config.controllee), **(program or {})}
-
-
 def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
     """The daemon's own fence around what the new init will start; None if there is no init."""
     if not packet.fds:
@@ -163,252 +82,6 @@ def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
     kind, cgroup = text(packet.body, "fence"), text(packet.body, "cgroup")
     fence = make_fence(kind, number(packet.body, "pid"), packet.fds[0], cgroup)
     return add_external_fence(external, fence)
-
-
-def patience_ms(config: Config) -> int:
-    """How long supervisor and init may take to acknowledge a command."""
-    before_deadline = config.lease - config.margin - config.heartbeat
-    return int(1000 * max(config.margin / 2, config.lease / 4, min(0.25, before_deadline)))
-
-
-def _ending(controllee: ControlleeSpec) -> Body:
-    return {
-        "stop_signal": controllee.stop_signal,
-        "stop_timeout_ms": int(controllee.stop_timeout * 1000),
-        "start_grace_ms": int(controllee.start_grace * 1000),
-    }
-
-
-def _external(controllee: ControlleeSpec) -> Body | None:
-    external = controllee.external
-    if external is None:
-        return None
-    return {
-        "start": list(external.start),
-        "stop": list(external.stop),
-        "status": list(external.status),
-        "kill": list(external.kill),
-        "cgroup": external.cgroup,
-        "kill_limit_ms": int(external.kill_timeout * 1000),
-        "status_limit_ms": int(external.status_timeout * 1000),
-        "status_gap_ms": int(external.status_interval * 1000),
-    }
-
-
-def user_of(controllee: ControlleeSpec) -> Body:
-    try:
-        found = pwd.getpwnam(controllee.user)
-    except KeyError:
-        raise ValueError(
-            f"{controllee.name}_USER = {controllee.user}: no such user on this host; "
-            "create it or correct the line"
-        ) from None
-    return {
-        "name": found.pw_name,
-        "home": found.pw_dir,
-        "uid": found.pw_uid,
-        "gid": found.pw_gid,
-        "groups": os.getgrouplist(found.pw_name, found.pw_gid),
-    }
-
-
-# --- Answers that supervisor and init owe the daemon ---
-#
-# They must acknowledge every start and extend in time, and end the tree at its deadline.
-
-SLACK_MS = 50  # The init kills at the deadline, the supervisor 20 ms later.
-
-
-def slack_ms(config: Config) -> int:
-    """When we kill after the deadline. With a short lease that is still within the margin."""
-    return min(SLACK_MS, round(config.lease * 100))
-
-
-class AckTracker:
-    def __init__(self) -> None:
-        self.patience_ms, self.slack_ms = 1000, SLACK_MS
-        self.deadline = 0
-        self._unacknowledged: deque[tuple[int, int]] = deque()  # (deadline, sent at)
-
-    def expect(self, deadline: int) -> None:
-        self.deadline = deadline
-        self._unacknowledged.append((deadline, boottime_ms()))
-
-    def acknowledge(self, deadline: int) -> None:
-        while self._unacknowledged and self._unacknowledged[0][0] <= deadline:
-            self._unacknowledged.popleft()
-
-    def forgive(self) -> None:
-        """Expect no acknowledgement any more."""
-        self._unacknowledged.clear()
-
-    @property
-    def due(self) -> int:
-        """When the next acknowledgement, or the end of the tree, is due."""
-        if self._unacknowledged:
-            return min(self.end_due, self._unacknowledged[0][1] + self.patience_ms)
-        return self.end_due
-
-    @property
-    def end_due(self) -> int:
-        return self.deadline + self.slack_ms
-
-
-# --- The administrator's commands (hooks, probe, fence command), run by the supervisor ---
-#
-# 1. This process never forks. The end of a command becomes one ActionFinished.
-# 2. Unknown does not count as failed. A command is unknown if it could not be run, if somebody else
-#    killed it, if its time ran out while this machine slept, or if the supervisor does not report
-#    it.
-#
-# | exit of a probe | means |
-# |---|---|
-# | 0 | well |
-# | 3 (UNKNOWN of monitoring plug-ins), 126, 127 (a shell could not run it) | unknown |
-# | any other, or the time limit | failed |
-
-ANSWER_SECONDS = 5.0  # After a command's time limit, for the supervisor to report its end.
-READ_FIRST_SECONDS = 0.1  # This process may be the one that was asleep.
-UNKNOWN_EXITS = (3, 126, 127)
-
-
-class Actions:
-    def __init__(
-        self,
-        send: Callable[[Body], None],
-        on_event: Callable[[Event], None],
-        on_output: OnOutput,
-    ) -> None:
-        self._send = send
-        self._on_event = on_event
-        self._on_output = on_output
-        self._specs: dict[ActionKind, ActionSpec] = {}
-        self._environment: dict[str, str] = {}  # For all commands.
-        self._of_probe: list[list[str]] = []
-        self._user: Body | None = None  # Runs the probe.
-        self.probed_pid = 0  # The scheduler's.
-        self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
-        self._is_lost = False
-
-    def configure(self, config: Config) -> None:
-        self.adjust(config)
-        controllee = config.controllee
-        self._environment = {
-            "HADELECT_MEMBER": config.me.name,
-            "HADELECT_CONTROLLEE": controllee.name,
-        }
-        self._of_probe = [list(pair) for pair in controllee.environment]
-        runs = controllee.user and not config.witness
-        self._user = user_of(controllee) if runs else None
-
-    def adjust(self, config: Config) -> None:
-        """Apply a reload. Running commands end as they began."""
-        actions = with_built_in_probe(config).actions
-        self._specs = {ActionKind(name): spec for name, spec in actions}
-
-    def probe_as(self, program: Body) -> None:
-        """A start runs this program: the probe gets its environment and user."""
-        self._of_probe, self._user = program["environment"], program["user"]  # type: ignore[assignment]
-
-    def run(self, effect: Run) -> None:
-        spec = self._specs.get(effect.action)
-        if self._is_lost:
-            self._arm(effect, 0, lambda action: self._over(action, "the supervisor is gone"))
-            return
-        if spec is None:
-            self._arm(effect, 0, self._nothing_to_do)
-            return
-        probe = effect.action is ActionKind.CHECK
-        of_probe = [*self._of_probe, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
-        environment = [*of_probe, *self._environment_for(effect)]
-        body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
-        limit_ms = int(spec.timeout * 1000)
-        user = self._user if probe else None
-        self._arm(effect, spec.timeout + ANSWER_SECONDS, self._look_once_more)
-        self._send({**body, "environment": environment, "limit_ms": limit_ms, "user": user})
-
-    def cancel(self, effect: Cancel) -> None:
-        self._send({"do": "cancel", "id": effect.id})
-
-    def hear(self, body: Body) -> None:
-        """Handle the supervisor's report that a command has ended. Raises JunkError."""
-        action, because = number(body, "id"), prose(body, "because")
-        if action not in self._running:
-            return
-        run, timer = self._running.pop(action)
-        timer.cancel()
-        name = self._specs[run.action].name if run.action in self._specs else run.action.value
-        for line in prose(body, "output").splitlines():
-            self._on_output(name, line)
-        self._on_event(
-            ActionFinished(action, outcome_of(text(body, "end"), number(body, "number")), because)
-        )
-
-    def lose(self) -> None:
-        """The supervisor is gone, and with it every command that it ran."""
-        self._is_lost = True
-        for action in tuple(self._running):
-            self._over(action, "the supervisor is gone")
-
-    def _environment_for(self, run: Run) -> list[list[str]]:
-        variables = {
-            **self._environment,
-            "HADELECT_TERM": str(run.term),
-            "HADELECT_HOOK": run.action.value,
-            "HADELECT_CAUSE": run.cause.value,
-            "HADELECT_OLD_LEADER": run.old or "",
-            "HADELECT_NEW_LEADER": run.new or "",
-            "HADELECT_PLANNED": "1" if run.cause in PLANNED else "0",
-        }
-        return [list(pair) for pair in variables.items()]
-
-    def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
-        timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
-        self._running[run.id] = (run, timer)
-
-    def _look_once_more(self, action: int) -> None:
-        run, _ = self._running[action]
-        because = "the supervisor does not say how it ended"
-        self._arm(run, READ_FIRST_SECONDS, lambda number: self._over(number, because))
-
-    def _nothing_to_do(self, action: int) -> None:
-        """A reload removed the hook while it waited: it must neither veto nor delay a stop."""
-        if self._running.pop(action, None):
-            self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
-
-    def _over(self, action: int, because: str) -> None:
-        _, timer = self._running.pop(action)
-        timer.cancel()
-        self._on_event(ActionFinished(action, Outcome.UNKNOWN, because))
-
-
-def outcome_of(end: str, code: int) -> Outcome:
-    if end == "exit" and code == 0:
-        return Outcome.DONE
-    if end == "limit" or (end == "exit" and code not in UNKNOWN_EXITS):
-        return Outcome.FAILED
-    return Outcome.UNKNOWN
-
-
-# --- The connection to the supervisor ---
-#
-# 1. The daemon does not rely on supervisor or init being awake. It kills the tree itself, through
-#    its own fence, in three cases: `extended` does not acknowledge a start or extend in time (any
-#    other message may be older); the deadline passes without a report that the tree has ended; the
-#    supervisor is gone. It reports STOPPED only when the tree is gone.
-# 2. Before such a STOPPED the daemon sends `stop` to the supervisor. If the supervisor wakes up, it
-#    then ignores a `start` that still waits in front of that `stop`
-#    (supervisor.drop_cancelled_starts).
-# 3. Only the supervisor can reveal the secret of a term.
-
-if TYPE_CHECKING:
-    from hadelect.supervisor.fence import Fence
-    from hadelect.supervisor.spec import External
-
-LATE_MS = 20  # If woken later than this, give the others the same time to wake.
-PROOF_WAIT_S = 0.02  # After our own kill, how long to wait for the supervisor's secret.
-_RUNNING, _STOPPED = ControlleeState.RUNNING, ControlleeState.STOPPED
-_STOP_FAILED = ControlleeState.STOP_FAILED
 
 
 class SupervisorClient:

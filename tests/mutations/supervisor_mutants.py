@@ -217,7 +217,7 @@ DAEMON = (
     ),
     Mutant(
         "no watch over supervisor and init",
-        "runtime/supervisor_client.py",
+        "runtime/supervisor_acks.py",
         "            return min(self.end_due, ",
         "            return max(self.end_due, ",
         "a frozen supervisor is noticed when it is too late",

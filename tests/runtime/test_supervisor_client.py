@@ -7,7 +7,7 @@ import pytest
 from hadelect.core.effects import Start
 from hadelect.core.events import Event
 from hadelect.core.vocabulary import Millis, Term
-from hadelect.runtime import supervisor_client
+from hadelect.runtime import supervisor_acks, supervisor_client
 from hadelect.runtime.supervisor_client import SupervisorClient
 from hadelect.supervisor import packets
 
@@ -17,7 +17,7 @@ class Side:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now = 1000
-        for module in (supervisor_client, supervisor_client):
+        for module in (supervisor_acks, supervisor_client):
             monkeypatch.setattr(module, "boottime_ms", lambda: self.now)
         self.supervisor, theirs = packets.pair()
         self.events: list[Event] = []

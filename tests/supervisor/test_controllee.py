@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
-from hadelect.runtime.supervisor_client import configure_body
+from hadelect.runtime.supervisor_messages import configure_body
 from hadelect.schedulers.htcondor.defaults import FAMILY_SESSION, FOR_NEGOTIATORS
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.spec import Spec

@@ -11,20 +11,20 @@ from hadelect.core.effects import Run
 from hadelect.core.events import ActionFinished, Event
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
-from hadelect.runtime import supervisor_client
+from hadelect.runtime import supervisor_actions
 from tests.runtime.members import addresses, config_of
 
 
 async def test_a_lost_action_is_over_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Nothing of it is left that could go off later and end a daemon that has to lead on."""
-    monkeypatch.setattr(supervisor_client, "ANSWER_SECONDS", 0.0)
+    monkeypatch.setattr(supervisor_actions, "ANSWER_SECONDS", 0.0)
     members = addresses(1)
     probe = ("CHECK", ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 0.0))
     heard: list[Event] = []
     wrong: list[dict[str, Any]] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: wrong.append(context))
-    mine = supervisor_client.Actions(lambda _: None, heard.append, lambda *_: None)
+    mine = supervisor_actions.Actions(lambda _: None, heard.append, lambda *_: None)
     mine.configure(replace(config_of(members[0], members, tmp_path), actions=(probe,)))
     mine.run(Run(1, ActionKind.CHECK, Term(64), Cause.BOOT, None, None))
     mine.lose()

@@ -1,0 +1,148 @@
+"""The administrator's commands (hooks, probe, fence command), run by the supervisor.
+
+1. This process never forks. The end of a command becomes one ActionFinished.
+2. Unknown does not count as failed. A command is unknown if it could not be run, if somebody else
+   killed it, if its time ran out while this machine slept, or if the supervisor does not report
+   it.
+
+| exit of a probe | means |
+|---|---|
+| 0 | well |
+| 3 (UNKNOWN of monitoring plug-ins), 126, 127 (a shell could not run it) | unknown |
+| any other, or the time limit | failed |
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+from hadelect.config.model import ActionSpec, Config
+from hadelect.core.effects import Cancel, Run
+from hadelect.core.events import ActionFinished, Event
+from hadelect.core.vocabulary import PLANNED, ActionKind, Outcome
+from hadelect.runtime.supervisor_messages import user_of
+from hadelect.runtime.telemetry.log import OnOutput
+from hadelect.schedulers.table import with_built_in_probe
+from hadelect.supervisor.packets import Body, number, prose, text
+
+ANSWER_SECONDS = 5.0  # After a command's time limit, for the supervisor to report its end.
+READ_FIRST_SECONDS = 0.1  # This process may be the one that was asleep.
+UNKNOWN_EXITS = (3, 126, 127)
+
+
+class Actions:
+    def __init__(
+        self,
+        send: Callable[[Body], None],
+        on_event: Callable[[Event], None],
+        on_output: OnOutput,
+    ) -> None:
+        self._send = send
+        self._on_event = on_event
+        self._on_output = on_output
+        self._specs: dict[ActionKind, ActionSpec] = {}
+        self._environment: dict[str, str] = {}  # For all commands.
+        self._of_probe: list[list[str]] = []
+        self._user: Body | None = None  # Runs the probe.
+        self.probed_pid = 0  # The scheduler's.
+        self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
+        self._is_lost = False
+
+    def configure(self, config: Config) -> None:
+        self.adjust(config)
+        controllee = config.controllee
+        self._environment = {
+            "HADELECT_MEMBER": config.me.name,
+            "HADELECT_CONTROLLEE": controllee.name,
+        }
+        self._of_probe = [list(pair) for pair in controllee.environment]
+        runs = controllee.user and not config.witness
+        self._user = user_of(controllee) if runs else None
+
+    def adjust(self, config: Config) -> None:
+        """Apply a reload. Running commands end as they began."""
+        actions = with_built_in_probe(config).actions
+        self._specs = {ActionKind(name): spec for name, spec in actions}
+
+    def probe_as(self, program: Body) -> None:
+        """A start runs this program: the probe gets its environment and user."""
+        self._of_probe, self._user = program["environment"], program["user"]  # type: ignore[assignment]
+
+    def run(self, effect: Run) -> None:
+        spec = self._specs.get(effect.action)
+        if self._is_lost:
+            self._arm(effect, 0, lambda action: self._over(action, "the supervisor is gone"))
+            return
+        if spec is None:
+            self._arm(effect, 0, self._nothing_to_do)
+            return
+        probe = effect.action is ActionKind.CHECK
+        of_probe = [*self._of_probe, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
+        environment = [*of_probe, *self._environment_for(effect)]
+        body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
+        limit_ms = int(spec.timeout * 1000)
+        user = self._user if probe else None
+        self._arm(effect, spec.timeout + ANSWER_SECONDS, self._look_once_more)
+        self._send({**body, "environment": environment, "limit_ms": limit_ms, "user": user})
+
+    def cancel(self, effect: Cancel) -> None:
+        self._send({"do": "cancel", "id": effect.id})
+
+    def hear(self, body: Body) -> None:
+        """Handle the supervisor's report that a command has ended. Raises JunkError."""
+        action, because = number(body, "id"), prose(body, "because")
+        if action not in self._running:
+            return
+        run, timer = self._running.pop(action)
+        timer.cancel()
+        name = self._specs[run.action].name if run.action in self._specs else run.action.value
+        for line in prose(body, "output").splitlines():
+            self._on_output(name, line)
+        self._on_event(
+            ActionFinished(action, outcome_of(text(body, "end"), number(body, "number")), because)
+        )
+
+    def lose(self) -> None:
+        """The supervisor is gone, and with it every command that it ran."""
+        self._is_lost = True
+        for action in tuple(self._running):
+            self._over(action, "the supervisor is gone")
+
+    def _environment_for(self, run: Run) -> list[list[str]]:
+        variables = {
+            **self._environment,
+            "HADELECT_TERM": str(run.term),
+            "HADELECT_HOOK": run.action.value,
+            "HADELECT_CAUSE": run.cause.value,
+            "HADELECT_OLD_LEADER": run.old or "",
+            "HADELECT_NEW_LEADER": run.new or "",
+            "HADELECT_PLANNED": "1" if run.cause in PLANNED else "0",
+        }
+        return [list(pair) for pair in variables.items()]
+
+    def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
+        timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
+        self._running[run.id] = (run, timer)
+
+    def _look_once_more(self, action: int) -> None:
+        run, _ = self._running[action]
+        because = "the supervisor does not say how it ended"
+        self._arm(run, READ_FIRST_SECONDS, lambda number: self._over(number, because))
+
+    def _nothing_to_do(self, action: int) -> None:
+        """A reload removed the hook while it waited: it must neither veto nor delay a stop."""
+        if self._running.pop(action, None):
+            self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
+
+    def _over(self, action: int, because: str) -> None:
+        _, timer = self._running.pop(action)
+        timer.cancel()
+        self._on_event(ActionFinished(action, Outcome.UNKNOWN, because))
+
+
+def outcome_of(end: str, code: int) -> Outcome:
+    if end == "exit" and code == 0:
+        return Outcome.DONE
+    if end == "limit" or (end == "exit" and code not in UNKNOWN_EXITS):
+        return Outcome.FAILED
+    return Outcome.UNKNOWN
