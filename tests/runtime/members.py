@@ -166,10 +166,11 @@ class Running:
     def relax(self) -> None:
         """The pool agrees on a long lease."""
         self.config = replace(self.config, lease=LONG)
-        self.member.config = replace(self.member.config, lease=LONG)
+        in_force = self.member.in_force
+        in_force.config = replace(in_force.config, lease=LONG)
         driver, lease_ms = self.member.driver, Millis(int(LONG * 1000))
-        facts = self.member._facts
-        self.member._facts = replace(facts, file=replace(facts.file, lease_ms=lease_ms))
+        facts = in_force.facts
+        in_force.facts = replace(facts, file=replace(facts.file, lease_ms=lease_ms))
         driver.hear(Reloaded(replace(driver.own, lease_ms=lease_ms), "a long lease"))
 
     async def end(self) -> int:

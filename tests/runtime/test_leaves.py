@@ -26,7 +26,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.member import EventLog, EventReaders
+from hadelect.runtime.telemetry.event_log import EventLog, EventReaders
 from hadelect.runtime.telemetry.history import History
 from hadelect.runtime.telemetry.log import QUEUED, Log, opened
 from hadelect.runtime.telemetry.metrics import Metrics

@@ -306,7 +306,7 @@ async def test_a_deleted_control_socket_is_made_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However often a cleaner deletes it; commands work again, and nothing else notices."""
-    monkeypatch.setattr("hadelect.runtime.member.SOCKET_CHECK_SECONDS", 0.01)
+    monkeypatch.setattr("hadelect.runtime.grpc_server.SOCKET_CHECK_SECONDS", 0.01)
     async with pool_of(tmp_path, 1) as (alone,):
         socket = alone.member.config.control_socket
         for _ in range(2):

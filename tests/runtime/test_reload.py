@@ -227,7 +227,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     """
     async with pool_of(tmp_path, 1, written) as (running,):
         await led([running])
-        before, patience = facts(running), running.member._command_timeout()
+        before, patience = facts(running), running.member.in_force.command_timeout()
         hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
         probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
         actions = (("HAD_PRE_STOP", hook), ("CHECK", probe))
@@ -249,7 +249,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
         )
         assert running.supervisor.adjusted is not None
         assert running.supervisor.adjusted.actions == actions
-        assert running.member._command_timeout() == patience + 3 * 20.0
+        assert running.member.in_force.command_timeout() == patience + 3 * 20.0
         await until(lambda: running.member.driver.state.check.passed)
         own = status_dict(running.member.status())["members"][0]["controllee"]
         assert own["check"] == {"state": "passing", "failures": 0, "because": ""}

@@ -258,7 +258,7 @@ async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> N
         await led([running])
         (said,) = [text for text in running.member.status().warnings if "gRPC" in text]
         assert "because it is the only one" in said
-        assert running.member.alone
+        assert not running.member.rules.others
         found = reload.read_all(lambda: running.config, running.config, alone=True)
         found.log.close()
         assert said in found.merged.warnings

@@ -1,0 +1,194 @@
+"""Collects what a running member reports about itself: its status, its metrics, its HTTP answers.
+
+status.py has the pure functions that build the replies. This file feeds them with the present
+values of the member's parts. It changes none of these parts except the metrics.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.queries import reaches
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import explained, unfenced
+from hadelect.core.vocabulary import LOCK, ControlleeState, Role
+from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
+from hadelect.runtime.activation import Activator
+from hadelect.runtime.admin.health import judge_pool
+from hadelect.runtime.admin.http import HttpView, WebView
+from hadelect.runtime.admin.proofs import Proofs
+from hadelect.runtime.admin.status import (
+    explain_dict,
+    explain_reply,
+    line_of,
+    outdated_program,
+    page,
+    status_dict,
+    status_of,
+)
+from hadelect.runtime.config_in_force import ConfigInForce
+from hadelect.runtime.driver import Driver, Pulse
+from hadelect.runtime.net import tls
+from hadelect.runtime.net.peers import Peers
+from hadelect.runtime.net.tls import Credentials
+from hadelect.runtime.service.watch import ServiceWatch
+from hadelect.runtime.service_address import Keeper
+from hadelect.runtime.telemetry.history import History
+from hadelect.runtime.telemetry.log import Log
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.runtime.telemetry.recorder import FlightRecorder
+
+
+@frozen_struct
+class StatusSources:
+    """A StatusSources holds the parts of a member that contribute to its status."""
+
+    driver: Driver
+    in_force: ConfigInForce
+    peers: Peers
+    tls: Credentials | None
+    log: Log
+    history: History
+    proofs: Proofs
+    activator: Activator
+    address: Keeper | None
+    service: ServiceWatch | None
+    # replication is the address of this member's replication daemon, or "" if it has none.
+    replication: str
+    # is_unfenced returns whether the scheduler has neither a PID namespace nor a cgroup around it.
+    is_unfenced: Callable[[], bool]
+
+
+class StatusReporter:
+    """A StatusReporter builds the reply to `hadelect status`, and logs a summary regularly."""
+
+    def __init__(self, sources: StatusSources) -> None:
+        self._sources = sources
+        self._driver = sources.driver
+        self._in_force = sources.in_force
+
+    def status(self) -> StatusReply:
+        """Return the status of the pool as this member sees it. Any thread may call this."""
+        sources, driver, in_force = self._sources, self._driver, self._in_force
+        links = [sources.peers.link(name) for name in in_force.rules.others]
+        digests = {link.name: link.config_digest for link in links}
+        warnings = tuple(self._warnings())
+        other_files = tuple((link.name, link.file_differs) for link in links)
+        facts = replace(in_force.facts, warnings=warnings, other_files=other_files)
+        reply = status_of(facts, digests, driver.state, driver.now)
+        reply.replication = sources.replication
+        reply.activation.CopyFrom(sources.activator.to_wire(driver.state))
+        reply.notes.extend(sources.service.ledger.notes(time.time()) if sources.service else ())
+        if address := in_force.config.service_address:
+            reply.service_address = str(address.interface)
+        for row in reply.members:
+            row.proved_at = sources.proofs.passed.get(row.member, 0)
+        return reply
+
+    def _warnings(self) -> list[str | TaggedWarning]:
+        sources, in_force = self._sources, self._in_force
+        own = (in_force.warning_about_list(), in_force.refused_reload, tls.ends_soon(sources.tls))
+        files = (sources.log.trouble, sources.history.trouble)
+        warnings: list[str | TaggedWarning] = [
+            *in_force.still_true(in_force.file_warnings),
+            *filter(None, own + files),
+            *filter(None, sources.address.warnings if sources.address else ()),
+            *in_force.changes_for_next_start(),
+            *sources.proofs.warnings(in_force.rules.identity.members),
+            *outdated_program(in_force.rules, self._driver.state.controllee),
+        ]
+        if sources.is_unfenced():
+            warnings.append(unfenced(in_force.rules))
+        for peer in self._driver.state.peers:
+            # A refusal is in the status already, with its reason.
+            if not peer.refused_because and peer.name != LOCK:
+                warnings += sources.peers.link(peer.name).warnings()
+        return warnings
+
+    async def log_regularly(self) -> None:
+        """Log one line of status at regular intervals, until the task is cancelled.
+
+        A reload begins a new interval, because it may have changed the interval's length.
+        """
+        while True:
+            interval = max(1.0, self._in_force.config.log.update_interval)
+            try:
+                async with asyncio.timeout(interval):
+                    await self._in_force.reloaded.wait()
+                self._in_force.reloaded.clear()
+            except TimeoutError:
+                self._sources.log.info(line_of(self.status()))
+
+
+@frozen_struct
+class HttpSources:
+    """An HttpSources holds the parts of a member from which its HTTP answers are made."""
+
+    driver: Driver
+    in_force: ConfigInForce
+    status: Callable[[], StatusReply]
+    timeline: Callable[[], dict[str, Any]]
+    pulse: Pulse
+    peers: Peers
+    proofs: Proofs
+    metrics: Metrics
+    log: Log
+    history: History
+    recorder: FlightRecorder | None
+
+
+class HttpAnswers:
+    """An HttpAnswers computes the content of each HTTP page. The server's threads call it."""
+
+    def __init__(self, sources: HttpSources) -> None:
+        self._sources = sources
+        self._driver = sources.driver
+        self._in_force = sources.in_force
+
+    def view(self) -> HttpView:
+        """Return the functions that the HTTP server calls to answer requests."""
+        sources = self._sources
+        return HttpView(
+            leads=self._leads,
+            alive=lambda: sources.pulse.beats,
+            ready=lambda: self._driver.state.role is not Role.PRE,
+            status=lambda: status_dict(sources.status()),
+            page=self._page,
+            metrics=self._metrics_text,
+            web=WebView(explain=self._explain, timeline=sources.timeline),
+        )
+
+    def _leads(self) -> bool:
+        """Return whether this member leads with a valid lease, and its scheduler runs."""
+        state = self._driver.state
+        led = state.leading if state.controllee.state is ControlleeState.RUNNING else None
+        return led is not None and self._driver.now < led.authority_until
+
+    def _page(self) -> str:
+        reasons = explain(self._in_force.rules, self._driver.state, self._driver.now)
+        return page(self._sources.status(), map(explained, reasons))
+
+    def _explain(self) -> dict[str, Any]:
+        rules, state, now = self._in_force.rules, self._driver.state, self._driver.now
+        return explain_dict(explain_reply(rules, state, rules.me, now))
+
+    def _metrics_text(self) -> bytes:
+        """Set the gauges that do not come from the core's state, and return all metrics as text."""
+        sources, driver, rules = self._sources, self._driver, self._in_force.rules
+        metrics, own = sources.metrics, self._in_force.facts.config_digest
+        for name in rules.others:
+            digest = sources.peers.link(name).config_digest
+            peer = driver.state.peer(name)
+            differs = bool(digest) and digest != own and reaches(rules, peer, driver.now)
+            metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
+        metrics.pool_status.set(judge_pool(sources.status()).code)
+        metrics.proved.clear()
+        for name in rules.identity.members:
+            metrics.proved.labels(name).set(sources.proofs.passed.get(name, 0))
+        dropped = metrics.lines_dropped
+        dropped.labels("log").set(sources.log.dropped)
+        dropped.labels("history").set(sources.history.dropped)
+        dropped.labels("flight").set(sources.recorder.dropped if sources.recorder else 0)
+        return metrics.text(self._in_force.rules, driver.state, driver.now)

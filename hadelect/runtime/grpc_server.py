@@ -1,0 +1,101 @@
+"""HAD's gRPC server: Election for members, Control for operators, the standard health service.
+
+There is one server with two entrances, the HAD_LIST port and the Unix socket. Each method
+checks through which one a call came: members must use TCP, commands must use the socket.
+Calls of unknown methods are counted and dropped (transport.py).
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import grpc
+from grpc_health.v1 import health_pb2_grpc
+from grpc_health.v1.health import aio as health_aio
+from grpc_health.v1.health_pb2 import HealthCheckResponse
+
+from hadelect.pb.control_pb2 import CommandReply
+from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from hadelect.pb.election_pb2 import OperateRequest
+from hadelect.runtime.admin.commands import Commands
+from hadelect.runtime.net.knock import ELECTION
+from hadelect.runtime.net.peers import Peers
+from hadelect.runtime.net.ports import PortError, add_socket
+from hadelect.runtime.net.transport import server_options, strict_server
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.supervisor.linux import set_timer_slack
+
+# gRPC starts its threads with its first server. After each message they look for more work ten
+# times. Timers that slip by 250 ms would save another seventh of the CPU at rest. But on a busy
+# machine about one message in some thousand is only seen at such a look.
+IDLE_SLIP_MS = 50
+SOCKET_CHECK_SECONDS = 2.0  # Between two looks at the Unix socket.
+SERVICES = ("", ELECTION, "hadelect.v1.Control")
+
+
+class Server:
+    """The server without its ports; runtime/net/ports.py adds them."""
+
+    def __init__(
+        self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics
+    ) -> None:
+        self._peers = peers
+        self._commands = commands
+        self._control = control
+        self._metrics = metrics
+        self._health = health_aio.HealthServicer()
+        set_timer_slack(IDLE_SLIP_MS)
+        self.grpc = self._build()
+        set_timer_slack(0)
+        self._second: grpc.aio.Server | None = None  # Only for a Unix socket that was deleted.
+
+    def _build(self) -> grpc.aio.Server:
+        refused = self._metrics.message
+        server = strict_server(server_options(), lambda: refused("unknown", "in", "refused"))
+        # Connect takes bytes, so that this member refuses and counts whatever is not an envelope.
+        calls = {
+            "Connect": grpc.stream_stream_rpc_method_handler(self._peers.accept),
+            "Operate": grpc.unary_unary_rpc_method_handler(
+                self._commands.operate,
+                request_deserializer=OperateRequest.FromString,
+                response_serializer=CommandReply.SerializeToString,
+            ),
+        }
+        server.add_registered_method_handlers(ELECTION, calls)
+        add_ControlServicer_to_server(self._control, server)
+        health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
+        return server
+
+    async def start(self) -> None:
+        await self.health(serving=False)
+        await self.grpc.start()
+
+    async def keep_socket(self, path: Path, note: Callable[[str], None]) -> None:
+        """Until cancelled: if the Unix socket was deleted, make it again. A disk that hangs stops
+        this task only.
+        """
+        while True:
+            await asyncio.sleep(SOCKET_CHECK_SECONDS)
+            with contextlib.suppress(OSError, PortError):
+                if await in_a_daemon_thread("socket", path.exists):
+                    continue
+                if self._second is not None:  # First: gRPC deletes the path of a server that stops.
+                    await self._second.stop(None)
+                self._second = server = self._build()
+                await in_a_daemon_thread("socket", partial(add_socket, server, path))
+                await server.start()
+                note(f"HAD_CONTROL_SOCKET: {path} was deleted, and is there again")
+
+    async def health(self, *, serving: bool) -> None:
+        status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
+        for service in SERVICES:
+            await self._health.set(service, status)
+
+    async def stop(self, grace: float) -> None:
+        await self._health.enter_graceful_shutdown()
+        if self._second is not None:
+            await self._second.stop(None)
+        await self.grpc.stop(grace)

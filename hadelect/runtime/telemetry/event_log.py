@@ -1,0 +1,68 @@
+"""Reports every change of a member to the log, the history, the metrics and systemd.
+
+Only changes are reported, after they have happened, and nothing here delays the event loop.
+"""
+
+from collections.abc import Callable
+
+from hadelect.config.errors import printable
+from hadelect.core.effects import Emit
+from hadelect.core.events import Event
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.state import Decision, State
+from hadelect.core.texts.sentences import change, happening, line
+from hadelect.core.vocabulary import Role, Rules
+from hadelect.runtime.clock import wall_clock
+from hadelect.runtime.driver import Observer
+from hadelect.runtime.telemetry.history import History, entry_for
+from hadelect.runtime.telemetry.log import Log
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.supervisor.linux import Notifier
+
+
+@frozen_struct
+class EventReaders:
+    log: Log
+    history: History
+    metrics: Metrics
+    systemd: Notifier
+
+
+class EventLog(Observer):
+    def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
+        """`took_part` is called once, when the member leaves PRE."""
+        self.rules = rules
+        self._readers = readers
+        readers.history.tell(readers.log.warning)
+        self._took_part = took_part
+
+    def decided(self, event: Event, decision: Decision) -> None:
+        """With HAD_DEBUG = D_FULLDEBUG, log every event and every decision."""
+        log = self._readers.log
+        if log.debugs:  # Emit is in the log already.
+            done = [line(effect) for effect in decision.effects if type(effect) is not Emit]
+            log.debug("; ".join((happening(event), *done)))
+
+    def emit(self, effect: Emit, operator: str) -> None:
+        sentence = change(effect)
+        entry = entry_for(effect, wall_clock(), self.rules.me, printable(operator[:100]))
+        write = self._readers.log.warning if effect.warning else self._readers.log.info
+        write(
+            sentence,
+            **{key: entry[key] for key in ("role", "term", "event")},
+            cause=entry["cause"] or "",
+        )
+        self._readers.history.append(entry)
+        self._readers.metrics.count_event(effect)
+        if effect.was is not effect.role:
+            # systemd takes a second line as a command.
+            self._readers.systemd.status(printable(sentence))
+
+    def stepped(self, old: State, new: State) -> None:
+        self._readers.metrics.stepped(old, new)
+        if old.role is Role.PRE and new.role is not Role.PRE:
+            self._readers.systemd.ready(f"{new.role.value}, taking part")
+            self._took_part()
+
+    def late(self, seconds: float) -> None:
+        self._readers.metrics.lag(seconds)
