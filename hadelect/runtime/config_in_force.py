@@ -16,7 +16,7 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.runtime.admin.status import Facts, file_warning, own_file_difference
 from hadelect.runtime.driver import Driver
-from hadelect.runtime.membership import file_of, own_rules, unlike
+from hadelect.runtime.membership import file_of, own_rules, warning_if_lists_differ
 from hadelect.runtime.memory import Voters
 from hadelect.runtime.net.peers import Peers
 from hadelect.runtime.net.tls import Credentials
@@ -111,7 +111,7 @@ class ConfigInForce:
         if self._driver.state.record.config is not None:
             return ""
         file = self.facts.file
-        return unlike(Voters(file.members, file.witnesses), self.voters_at_start)
+        return warning_if_lists_differ(Voters(file.members, file.witnesses), self.voters_at_start)
 
     def file_has_lists_in_force(self) -> bool:
         """Return whether the file lists the head nodes and witnesses that are in force."""

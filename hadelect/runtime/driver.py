@@ -149,10 +149,10 @@ class Driver:
         self._timer: asyncio.TimerHandle | None = None
         self._asked = self._due = Millis(0)  # wake_at's last answer; when the timer is due.
         self._reading_first = False
-        self._thens: dict[int, tuple[effects.Send, ...]] = {}
+        self._sends_after_write: dict[int, tuple[effects.Send, ...]] = {}
         self._commands: dict[int, Waiting] = {}
-        self._reloader = ""  # The operator who asked for the reload that is being reported.
-        self._unwritten: list[tuple[effects.Emit, str]] = []
+        self._reload_operator = ""  # The operator who asked for the reload that is being reported.
+        self._unreported: list[tuple[effects.Emit, str]] = []
         self._next_command = 1
         self._waiters: list[tuple[Callable[[State], bool], asyncio.Future[State]]] = []
         self.ended: asyncio.Future[int] = self._loop.create_future()
@@ -192,9 +192,9 @@ class Driver:
             self._drain()
 
     def reloaded(self, event: Reloaded, operator: str) -> None:
-        self._reloader = operator
+        self._reload_operator = operator
         self.hear(event)
-        self._reloader = ""
+        self._reload_operator = ""
 
     async def ask(self, command: Callable[[int], Order], operator: str) -> effects.Answer:
         """Pass an operator's command to the core, and return its answer."""
@@ -208,26 +208,26 @@ class Driver:
         finally:
             self._commands.pop(number, None)
 
-    async def until(self, holds: Callable[[State], bool]) -> State:
+    async def until(self, condition: Callable[[State], bool]) -> State:
         """Return the first state for which `holds` is true; the present state counts too."""
-        if holds(self.state):
+        if condition(self.state):
             return self.state
         found: asyncio.Future[State] = self._loop.create_future()
-        wish = (holds, found)
-        self._waiters.append(wish)
+        waiter = (condition, found)
+        self._waiters.append(waiter)
         try:
             return await found
         finally:
-            self._waiters.remove(wish)
+            self._waiters.remove(waiter)
 
     def shut_down(self, because: str) -> None:
         self.hear(Shutdown(because))
 
     def disk_hangs(self, because: str) -> None:
         """The running write does not return: drop what waits for it, and tell the core."""
-        if self._thens:
-            newest = max(self._thens)
-            self._thens.clear()
+        if self._sends_after_write:
+            newest = max(self._sends_after_write)
+            self._sends_after_write.clear()
             self.hear(PersistFailed(newest, because))
 
     def _drain(self) -> None:
@@ -239,8 +239,8 @@ class Driver:
             self._busy = False
         finally:
             self._end_if_busy()
-        if self._unwritten:
-            self._loop.call_soon(self._tell)
+        if self._unreported:
+            self._loop.call_soon(self._report)
 
     def _step(self, event: Event) -> None:
         before, now, observers = self.state, self._clock(), self._world.observers
@@ -256,8 +256,8 @@ class Driver:
         carry_out(decision.effects, self)
         for observer in observers:
             observer.stepped(before, decision.state)
-        for holds, found in self._waiters:
-            if not found.done() and holds(decision.state):
+        for condition, found in self._waiters:
+            if not found.done() and condition(decision.state):
                 found.set_result(decision.state)
 
     def _follow_rules(self) -> None:
@@ -268,8 +268,8 @@ class Driver:
             if changed and self.follow is not None:
                 self.follow(rules)
 
-    def _tell(self) -> None:
-        pending, self._unwritten = self._unwritten, []
+    def _report(self) -> None:
+        pending, self._unreported = self._unreported, []
         for effect, operator in pending:
             for observer in self._world.observers:
                 observer.emit(effect, operator)
@@ -277,7 +277,7 @@ class Driver:
     def _end_if_busy(self) -> None:
         """If our own bug has stopped a step halfway: pass on the earlier reports, then crash."""
         if self._busy:
-            self._tell()
+            self._report()
             self._crashed()
 
     # --- the timer -----------------------------------------------------------------------------
@@ -324,7 +324,7 @@ class Driver:
             self._world.peers.refresh(effect.to)
 
     def persist(self, effect: effects.Persist) -> None:
-        self._thens[effect.record.serial] = effect.then
+        self._sends_after_write[effect.record.serial] = effect.then
         self._world.store.persist(effect.record, self._written_elsewhere)
 
     def start(self, effect: effects.Start) -> None:
@@ -344,8 +344,8 @@ class Driver:
 
     def run_action(self, effect: effects.Run) -> None:
         world = self._world
-        beside = world.replication if effect.action in OF_STATE else None
-        (beside or world.actions or world.supervisor.actions).run(effect)
+        replication = world.replication if effect.action in OF_STATE else None
+        (replication or world.actions or world.supervisor.actions).run(effect)
 
     def cancel(self, effect: effects.Cancel) -> None:
         actions = self._world.actions or self._world.supervisor.actions
@@ -355,7 +355,7 @@ class Driver:
 
     def emit(self, effect: effects.Emit) -> None:
         asked = (waiting.operator for waiting in self._commands.values() if waiting.operator)
-        self._unwritten.append((effect, self._reloader or next(asked, "")))
+        self._unreported.append((effect, self._reload_operator or next(asked, "")))
 
     def answer(self, effect: effects.Answer) -> None:
         waiting = self._commands.get(effect.id)
@@ -374,7 +374,7 @@ class Driver:
             self._loop.call_soon_threadsafe(self._written, serial, failed)
 
     def _written(self, serial: int, failed: str) -> None:
-        then = self._thens.pop(serial, ())
+        then = self._sends_after_write.pop(serial, ())
         if failed:
             self.hear(PersistFailed(serial, failed))
             return

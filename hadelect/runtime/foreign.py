@@ -236,7 +236,7 @@ def scheduler_of(config: Config) -> ControlleeSpec:
 # It elects a leader of its own, whose scheduler may run beside ours: log and status must say so.
 
 
-class LeadsBeside(Observer):
+class RivalWarner(Observer):
     """Warns when this member begins to lead while such a rival runs at a peer's address."""
 
     def __init__(

@@ -64,14 +64,14 @@ class LockError(OSError):
     """The lock cannot be used; the text says why and names the remedy."""
 
 
-def name_of(claim: LockState) -> str:
-    holder = FREE if claim.holder is None else quote(claim.holder, safe="")
-    term, number = claim.config
-    lasts = f"term-{claim.term}_lease-{claim.lease_ms}"
-    return f"lock-{claim.number}_{lasts}_list-{term}.{number}_{holder}"
+def name_of(state: LockState) -> str:
+    holder = FREE if state.holder is None else quote(state.holder, safe="")
+    term, number = state.config
+    lasts = f"term-{state.term}_lease-{state.lease_ms}"
+    return f"lock-{state.number}_{lasts}_list-{term}.{number}_{holder}"
 
 
-def claim_in(name: str) -> LockState | None:
+def lock_state_in(name: str) -> LockState | None:
     """None: this is the name of another file."""
     found = NAME.fullmatch(name)
     if found is None:
@@ -83,9 +83,9 @@ def claim_in(name: str) -> LockState | None:
     )
 
 
-def mark_name_of(claim: LockState) -> str:
-    mark = claim.mark
-    return f"mark-{mark.term}.{mark.number}_by-{claim.marked_by}_{mark.state_id}"
+def mark_name_of(state: LockState) -> str:
+    mark = state.mark
+    return f"mark-{mark.term}.{mark.number}_by-{state.marked_by}_{mark.state_id}"
 
 
 def marks_in(names: list[str]) -> list[LockState]:
@@ -153,7 +153,7 @@ class LockDirectory:
         """For an operator: use the lock that is there, or make one."""
         self.make(why)
         lock = id_in(self.names())
-        if not lock or not any(map(claim_in, self.names())):
+        if not lock or not any(map(lock_state_in, self.names())):
             raise LockError(f"{self.path} is there, but is no whole lock: remove it first")
         self._known.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
         self.remember(lock)
@@ -215,7 +215,7 @@ class LockFiles:
     def carry_out(self, request: Request) -> Any:
         match request:
             case FindClaim():
-                return self._look()
+                return self._find_lock()
             case Rename(old, new):
                 return self._rename(old, new)
             case Read(named):
@@ -246,18 +246,20 @@ class LockFiles:
             return f"the scheduler's state cannot be read ({error}): mount its file system"
         return ""
 
-    def _look(self) -> LockState:
+    def _find_lock(self) -> LockState:
         for _ in range(TRIES):
             names = self._lock.names()
-            if claims := sorted(filter(None, map(claim_in, names)), key=lambda one: one.number):
+            if states := sorted(
+                filter(None, map(lock_state_in, names)), key=lambda one: one.number
+            ):
                 lock = self._checked(id_in(names))
                 self._roll_call.end()
-                for older in claims[:-1]:  # A backup was copied over it.
+                for older in states[:-1]:  # A backup was copied over it.
                     (self.directory / name_of(older)).unlink(missing_ok=True)
                 *older_marks, marked = marks_in(names) or [LockState(0)]
                 for older in older_marks:  # Two members have tried to take the lock at once.
                     (self.directory / mark_name_of(older)).unlink(missing_ok=True)
-                return replace(claims[-1], lock=lock, mark=marked.mark, marked_by=marked.marked_by)
+                return replace(states[-1], lock=lock, mark=marked.mark, marked_by=marked.marked_by)
             if not names:
                 self._make()
         raise LockError(f"{self.directory} has no lock in it. {self._remedy(remove=True)}")

@@ -31,7 +31,7 @@ from hadelect.runtime.admin.timeline import PoolHistory
 from hadelect.runtime.admin.watchers import Watchers
 from hadelect.runtime.config_in_force import ConfigInForce, ReloadHandler, ReloadTargets
 from hadelect.runtime.driver import Driver, Pulse, SupervisorPort, World
-from hadelect.runtime.foreign import ForeignWatch, LeadsBeside
+from hadelect.runtime.foreign import ForeignWatch, RivalWarner
 from hadelect.runtime.grpc_server import Server
 from hadelect.runtime.lock_file import LockPort, lock_port
 from hadelect.runtime.membership import own_rules
@@ -45,7 +45,7 @@ from hadelect.runtime.readiness import Readiness, keep_asking
 from hadelect.runtime.reload import Reloader
 from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.service.watch import ServiceWatch, WatchDeps
-from hadelect.runtime.service_address import Keeper, KeeperDeps
+from hadelect.runtime.service_address import AddressKeeper, AddressKeeperDeps
 from hadelect.runtime.stand_in import StandIn
 from hadelect.runtime.startup_checks import Prepared
 from hadelect.runtime.telemetry import history
@@ -129,7 +129,7 @@ class Member:
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         self._reloads = Reloader(self._new_reload_handler(), around.read or (lambda: config))
         self._drill = self._new_drill()
-        unready = self._readiness.teller(unable=True)
+        unready = self._readiness.add_source(unable=True)
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
@@ -195,7 +195,7 @@ class Member:
         if service is None:
             return None
         deps = WatchDeps(
-            self.driver, lambda: self.config, self._readiness.grader(), self.log.warning
+            self.driver, lambda: self.config, self._readiness.add_graded_source(), self.log.warning
         )
         return ServiceWatch(service, deps)
 
@@ -206,20 +206,20 @@ class Member:
         deps = DrillDeps(
             self.driver,
             config=lambda: self.config,
-            proofs=self._prepared.proofs,
-            unready=self._readiness.teller(),
+            drill_results=self._prepared.drill_results,
+            unready=self._readiness.add_source(),
             address_trouble=lambda: self._address.trouble if self._address else "",
             hand_over=hand_over,
         )
         return Drill(deps)
 
-    def _new_address_keeper(self) -> Keeper | None:
+    def _new_address_keeper(self) -> AddressKeeper | None:
         address = self.config.service_address
         if address is None or self.config.witness:
             return None
-        unready = self._readiness.teller(unable=True)
-        deps = KeeperDeps(self.driver, unready, self._make_way, self.log.warning)
-        return Keeper(self.config, deps)
+        unready = self._readiness.add_source(unable=True)
+        deps = AddressKeeperDeps(self.driver, unready, self._make_way, self.log.warning)
+        return AddressKeeper(self.config, deps)
 
     def _new_status_reporter(self) -> StatusReporter:
         sources = StatusSources(
@@ -229,7 +229,7 @@ class Member:
             tls=self._prepared.tls,
             log=self.log,
             history=self._prepared.history,
-            proofs=self._prepared.proofs,
+            drill_results=self._prepared.drill_results,
             activator=self._activator,
             address=self._address,
             service=self._service,
@@ -261,7 +261,7 @@ class Member:
             timeline=self._pool_history.timeline,
             pulse=self._pulse,
             peers=self.peers,
-            proofs=self._prepared.proofs,
+            drill_results=self._prepared.drill_results,
             metrics=self.metrics,
             log=self.log,
             history=self._prepared.history,
@@ -296,16 +296,16 @@ class Member:
         self._addresses_changed()
         store = self._prepared.store
         readers = EventReaders(self.log, self._prepared.history, self.metrics, self._systemd)
-        self._events = events = EventLog(self.rules, readers, self._took_part)
-        beside = self._replication
-        alarm = LeadsBeside(self.peers.rivals, self.log.warning)
-        some = (self.recorder, events, self.watchers, self._pulse, self._ad, alarm, beside)
+        self._events = events = EventLog(self.rules, readers, self._on_started)
+        replication = self._replication
+        rivals = RivalWarner(self.peers.rivals, self.log.warning)
+        some = (self.recorder, events, self.watchers, self._pulse, self._ad, rivals, replication)
         watching = tuple(
             one for one in (*some, self._address, self._drill, self._service) if one is not None
         )
         actions = self._service.attach(supervisor) if self._service else None
         peers = PeersAndLock(self.peers, self._lock)
-        world = World(peers, self.datagrams, store, supervisor, watching, beside, actions)
+        world = World(peers, self.datagrams, store, supervisor, watching, replication, actions)
         self.driver.follow = self._follow
         self.driver.boot(world, store.found.record, same_boot=store.current)
         self._activator.tell_core()
@@ -315,24 +315,26 @@ class Member:
 
     async def run(self) -> int:
         """Run until the core quits; return its exit code. Raises the error of a failed part."""
-        beside = self._replication
+        replication = self._replication
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
-        others = (ending, beside.keep()) if beside else (ending,)
+        others = (ending, replication.keep()) if replication else (ending,)
         self._pulse.beat()
         socket = self._server.keep_socket(self.config.control_socket, self.log.warning)
         hold = self._commands.end_hold_in_time()
         status = self._reporter.log_regularly()
         lasting_parts = (self.peers.run(), self.book.keep(), status, socket, hold)
         for part in (*lasting_parts, self._restorer.watch(), *others):
-            self._task(part)
+            self._start_task(part)
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
-            self._task(self._ad.keep())
+            self._start_task(self._ad.keep())
             config, state = lambda: self.config, lambda: self.driver.state
-            self._task(keep_asking(config, state, self._readiness.teller(), self._make_way))
+            self._start_task(
+                keep_asking(config, state, self._readiness.add_source(), self._make_way)
+            )
         if self._address is not None:
-            self._task(self._address.keep())
+            self._start_task(self._address.keep())
         if self._service is not None:
-            self._task(self._service.keep())
+            self._start_task(self._service.keep())
         lasting = set(self._tasks)
         while not self.driver.ended.done():
             waited = {self.driver.ended, *lasting}
@@ -378,7 +380,7 @@ class Member:
 
     def reload(self, operator: str) -> None:
         """Start a reload; it logs its own result."""
-        self._task(self._reloads.reload(operator))
+        self._start_task(self._reloads.reload(operator))
 
     @property
     def http_port(self) -> int | None:
@@ -455,10 +457,10 @@ class Member:
     def _is_unfenced(self) -> bool:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"
 
-    def _took_part(self) -> None:
-        self._task(self._server.health(serving=True))
+    def _on_started(self) -> None:
+        self._start_task(self._server.health(serving=True))
 
-    def _task(self, part: Any) -> None:
+    def _start_task(self, part: Any) -> None:
         task = asyncio.get_running_loop().create_task(part)
         self._tasks.add(task)
         # Once a failed task is dropped, asyncio logs its error if nobody awaited it.

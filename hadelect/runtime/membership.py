@@ -45,7 +45,7 @@ def proposed(config: Config) -> Voters:
     )
 
 
-def whose(config: Config) -> str:
+def member_key(config: Config) -> str:
     """A name for this member in its network and mode, for Store."""
     try:
         network = Path("/proc/self/ns/net").stat().st_ino
@@ -65,7 +65,7 @@ def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
     except (OSError, ConfigurationError) as error:
         raise StoreError(str(error)) from error
     try:
-        store = Store(config.state_dir, proposed(config), whose(config), reset_voters=True)
+        store = Store(config.state_dir, proposed(config), member_key(config), reset_voters=True)
         store.close(LAST_SECONDS)
     finally:
         os.close(lock)
@@ -124,7 +124,7 @@ def file_of(config: Config) -> PoolSettings:
     return PoolSettings(wanted.members, wanted.witnesses, (), millis(config.lease))
 
 
-def unlike(wanted: Voters, voters: Voters) -> str:
+def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
     """How the file differs from the list on disk, which counts until the pool agrees on one."""
     if wanted == voters:
         return ""

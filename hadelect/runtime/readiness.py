@@ -36,12 +36,12 @@ class Readiness:
         self._hear = hear
         self._reasons: list[ReadinessChanged] = []
 
-    def teller(self, *, unable: bool = False) -> Tell:
+    def add_source(self, *, unable: bool = False) -> Tell:
         """For one more part. `unable`: its reasons refuse a planned move to this member."""
         self._reasons.append(ReadinessChanged("", unable))
         return partial(self._tell, len(self._reasons) - 1)
 
-    def grader(self) -> Callable[[ReadinessChanged], None]:
+    def add_graded_source(self) -> Callable[[ReadinessChanged], None]:
         """For one more part, whose reasons are not all equally grave."""
         self._reasons.append(ReadinessChanged(""))
         return partial(self._set, len(self._reasons) - 1)

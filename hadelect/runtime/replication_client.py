@@ -80,7 +80,7 @@ class ClientDeps:
     rules: Callable[[], Rules]  # Those in force.
     socket: Path
     flush_seconds: float
-    look: Callable[[], State]  # The member's present state.
+    state: Callable[[], State]  # The member's present state.
     listed: Mapping[Name, str]  # The daemons' addresses by REPLICATION_LIST, this member's too.
     stand_in: StandIn | None = None
 
@@ -108,8 +108,8 @@ class ReplicationClient(Observer):
         self._asked[effect.id] = effect
         loop = asyncio.get_running_loop()
         if self._outbox is not None:
-            self._tell(self._deps.look())
-            self._say(self._request_for(effect))
+            self._tell(self._deps.state())
+            self._send(self._request_for(effect))
         if effect.action is ActionKind.FLUSH_STATE:
             seconds = self._deps.flush_seconds
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
@@ -119,7 +119,7 @@ class ReplicationClient(Observer):
 
     def cancel(self, effect: Cancel) -> None:
         if self._pop_request(effect.id) is not None:
-            self._say(self._envelope(cancel=pb.Cancel(id=effect.id)))
+            self._send(self._envelope(cancel=pb.Cancel(id=effect.id)))
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
         match event:
@@ -145,11 +145,11 @@ class ReplicationClient(Observer):
         daemons = self._all_daemons()
         if daemons != self._daemons:
             self._daemons = daemons
-            self._say(self._envelope(daemons=daemons))
+            self._send(self._envelope(daemons=daemons))
         update = put_leader_update(leader_update(self._deps.rules(), state))
         if update != self._update:
             self._update = update
-            self._say(self._envelope(told=update))
+            self._send(self._envelope(told=update))
 
     def _all_daemons(self) -> pb.Daemons:
         rules = self._deps.rules()
@@ -168,19 +168,19 @@ class ReplicationClient(Observer):
 
     def _request_for(self, run: Run) -> pb.FromHad:
         if run.action is ActionKind.FLUSH_STATE:
-            patience = planned_stop.patience_ms(self._deps.rules(), self._deps.look())
+            patience = planned_stop.patience_ms(self._deps.rules(), self._deps.state())
             to = run.new or ""
             flush = pb.Flush(id=run.id, term=run.term, successor=to, patience_ms=patience)
             return self._envelope(flush=flush)
         if run.action is ActionKind.COMPARE_STATE:
             return self._envelope(compare=pb.Compare(id=run.id))
-        asked = prepare(self._deps.rules(), self._deps.look(), run)
+        asked = prepare(self._deps.rules(), self._deps.state(), run)
         known = put_version(asked.known)
         message = pb.Prepare(id=run.id, term=run.term, known=known, after=asked.after)
         return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
-        self._say(self._envelope(cancel=pb.Cancel(id=number)))
+        self._send(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
@@ -235,7 +235,7 @@ class ReplicationClient(Observer):
             serialize = pb.FromHad.SerializeToString
             follow: Any = channel.stream_stream(FOLLOW, request_serializer=serialize)
             self._begin()
-            call = follow(self._words())
+            call = follow(self._outgoing())
             try:
                 await self._listen(call)
             except (*STREAM_ERRORS, TimeoutError, ProtocolError) as error:
@@ -263,18 +263,18 @@ class ReplicationClient(Observer):
     def _begin(self) -> None:
         """Begin a stream: the members, the leadership, then all unanswered commands."""
         self._outbox, self._update, self._daemons = asyncio.Queue(), None, None
-        self._tell(self._deps.look())
+        self._tell(self._deps.state())
         for run in self._asked.values():
-            self._say(self._request_for(run))
+            self._send(self._request_for(run))
 
-    async def _words(self) -> AsyncIterator[pb.FromHad]:
+    async def _outgoing(self) -> AsyncIterator[pb.FromHad]:
         outbox = self._outbox
         while outbox is not None:
             yield await outbox.get()
 
-    def _say(self, word: pb.FromHad) -> None:
+    def _send(self, message: pb.FromHad) -> None:
         if self._outbox is not None:
-            self._outbox.put_nowait(word)
+            self._outbox.put_nowait(message)
 
     def _envelope(self, **message: Any) -> pb.FromHad:
         rules = self._deps.rules()
@@ -367,7 +367,7 @@ def client_of(
     if spec is None:
         return None
 
-    def look() -> State:
+    def state() -> State:
         return driver.state
 
     both = zip(config.members, spec.daemons, strict=True)
@@ -375,7 +375,7 @@ def client_of(
         rules=lambda: driver.rules,
         socket=config.replication_socket,
         flush_seconds=spec.flush_timeout,
-        look=look,
+        state=state,
         listed={Name(member.name): daemon.name for member, daemon in both},
         stand_in=stand_in,
     )

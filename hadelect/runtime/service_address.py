@@ -18,6 +18,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Awaitable, Callable
+from enum import Enum, auto
 
 from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by, replication_hosts
@@ -57,7 +58,7 @@ def lifetime(left_ms: int, lease_ms: int) -> int:
     return min(max(least, seconds), netlink.LONGEST_SECONDS)
 
 
-class Tenure:
+class KernelAddress:
     """The address in the kernel during one leadership. Only the holder's thread calls this."""
 
     def __init__(self, address: ServiceAddress) -> None:
@@ -144,17 +145,28 @@ class Tenure:
         self._expires_at = now + 1000 * seconds
 
 
-class Holder:
+class NoOwner(Enum):
+    """A NoOwner says why no other member is named as the owner of the service address."""
+
+    NOBODY = auto()  # The service address is not the own address of another member.
+    NOT_KNOWN_YET = auto()  # The members' host names have not been looked up yet.
+
+
+def _name_or_empty(owner: str | NoOwner) -> str:
+    return "" if isinstance(owner, NoOwner) else owner
+
+
+class AddressHolder:
     """Holds the address in the kernel. The event loop gives orders, and one thread carries out the
     newest order. So a removal that the kernel delays cannot overtake the next leadership.
     """
 
-    def __init__(self, address: ServiceAddress, owner: Callable[[], str | None]) -> None:
-        """`owner` returns the other member whose address it is, "" for none, None if unknown."""
+    def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
+        """`owner` returns the other member whose own address it is, or a NoOwner."""
         self._address = address
         self._owner = owner
         self._changed = threading.Condition()  # Nobody calls the kernel while holding its lock.
-        self._tenure: Tenure | None = None  # None means that the address shall be gone.
+        self._wanted: KernelAddress | None = None  # None means that the address shall be gone.
         self._ordered = self._done = 0  # The numbers of the newest order, and of the last one done.
         self._has_thread = False
         self._no_thread = ""  # Why the thread could not be started.
@@ -164,22 +176,22 @@ class Holder:
 
     @property
     def is_taken(self) -> bool:
-        return self._tenure is not None
+        return self._wanted is not None
 
     @property
     def place(self) -> Place | None:
-        return self._tenure.place if self._tenure else None
+        return self._wanted.place if self._wanted else None
 
     @property
     def trouble(self) -> str:
         """Why the address is not there although it is taken; "" = it is there."""
         since = self._busy_since
-        if self._tenure and since is not None and boottime_ms() - since > STUCK_MS:
+        if self._wanted and since is not None and boottime_ms() - since > STUCK_MS:
             return in_words(self._address, OSError("the kernel does not answer: see `dmesg`"))
-        return (self._no_thread or self._tenure.trouble) if self._tenure else ""
+        return (self._no_thread or self._wanted.trouble) if self._wanted else ""
 
     def take(self, wait_seconds: float) -> None:
-        self._order(Tenure(self._address), wait_seconds)
+        self._order(KernelAddress(self._address), wait_seconds)
 
     def release(self, wait_seconds: float) -> None:
         self._order(None, wait_seconds)
@@ -189,11 +201,11 @@ class Holder:
 
     def wake(self) -> None:
         """Repeat the present order, and start the thread if that has failed before."""
-        self._order(self._tenure, 0)
+        self._order(self._wanted, 0)
 
-    def _order(self, tenure: Tenure | None, wait_seconds: float) -> None:
+    def _order(self, wanted: KernelAddress | None, wait_seconds: float) -> None:
         with self._changed:
-            self._tenure = tenure
+            self._wanted = wanted
             self._ordered += 1
             self._changed.notify_all()
             if self._has_thread or self._start_thread():
@@ -212,35 +224,35 @@ class Holder:
         """This is the thread. It ends when it has removed the address and has no new order."""
         while True:
             with self._changed:
-                tenure, number = self._tenure, self._ordered
+                wanted, number = self._wanted, self._ordered
             self._busy_since = boottime_ms()
-            self._carry_out(tenure)
+            self._carry_out(wanted)
             self._busy_since = None
             with self._changed:
                 self._done = number
                 self._changed.notify_all()
-                if tenure is None and number == self._ordered:
+                if wanted is None and number == self._ordered:
                     self._has_thread = False
                     return
-            if tenure is not None and tenure is self._tenure:
-                tenure.announce_if_due()
+            if wanted is not None and wanted is self._wanted:
+                wanted.announce_if_due()
             with self._changed:
                 self._changed.wait_for(lambda: self._done != self._ordered, RENEW_SECONDS)
 
-    def _carry_out(self, tenure: Tenure | None) -> None:
-        if tenure is None:
+    def _carry_out(self, wanted: KernelAddress | None) -> None:
+        if wanted is None:
             with contextlib.suppress(OSError):  # Then its lifetime ends it.
                 netlink.remove(self._address.packed)
             return
         if self._wants_announcement:
             self._wants_announcement = False
-            tenure.plan_announcements()
-        if (owner := self._owner()) is not None:
-            tenure.renew(self.authority, owner)
+            wanted.plan_announcements()
+        if (owner := self._owner()) is not NoOwner.NOT_KNOWN_YET:
+            wanted.renew(self.authority, _name_or_empty(owner))
 
 
 @frozen_struct
-class Sight:
+class AddressCheck:
     """What one look at this machine and its neighbours has found."""
 
     trouble: str = ""  # Why this machine cannot have the address.
@@ -249,34 +261,34 @@ class Sight:
 
 
 @frozen_struct
-class KeeperDeps:
+class AddressKeeperDeps:
     driver: Driver
     unready: Callable[[str], None]  # Gets why this member cannot take the address; "" = it can.
     hand_over: Callable[[str, str], Awaitable[bool]]  # To whom, and why.
     warn: Callable[[str], None]
 
 
-class Keeper(Observer):
+class AddressKeeper(Observer):
     """Follows the leadership, and looks for other machines that have the address."""
 
-    def __init__(self, config: Config, deps: KeeperDeps) -> None:
+    def __init__(self, config: Config, deps: AddressKeeperDeps) -> None:
         assert config.service_address is not None
         self._address = address = config.service_address
         self._deps = deps
         self._voters = VoterAddresses(lambda: deps.driver.rules.voters, replication_hosts(config))
-        self._holder = Holder(address, self._other_owner)
+        self._holder = AddressHolder(address, self._other_owner)
         self._view: object = None  # The term and the members in reach, while it leads.
-        self._sight = Sight()
+        self._last_check = AddressCheck()
         self._conflict = ""
 
     @property
     def trouble(self) -> str:
         """Why the leader lacks the address. A standby's trouble is in its row of the status."""
-        return self._holder.trouble or (self._sight.trouble if self._holder.is_taken else "")
+        return self._holder.trouble or (self._last_check.trouble if self._holder.is_taken else "")
 
     @property
     def warnings(self) -> list[str]:
-        return [self.trouble, self._fixed() if self._may_have_it() else "", self._conflict]
+        return [self.trouble, self._fixed_warning() if self._belongs_here() else "", self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
         """This comes before the effects: before a start, and before a Resign is sent."""
@@ -286,7 +298,7 @@ class Keeper(Observer):
             if holder.is_taken and state.controllee.state is ControlleeState.STOPPED:
                 holder.release(wait_seconds)
                 # A program that has added a fixed address may remove it when the scheduler ends.
-                self._sight = replace(self._sight, is_fixed=False)
+                self._last_check = replace(self._last_check, is_fixed=False)
                 self._tell_readiness()
             return
         holder.authority = (state.leading.authority_until, rules.lease_ms)
@@ -305,27 +317,27 @@ class Keeper(Observer):
             await self._voters.refresh()
             if self._holder.is_taken:
                 self._holder.wake()
-            was_taken, sight = self._holder.is_taken, await self._look()
+            was_taken, check = self._holder.is_taken, await self._check()
             if was_taken != self._holder.is_taken:
                 continue
-            self._on_sight(sight)
+            self._on_checked(check)
             if had_trouble and self.trouble:
                 await self._make_way(self.trouble)
-            had_trouble = bool(sight.trouble or self.trouble)
+            had_trouble = bool(check.trouble or self.trouble)
             await asyncio.sleep(LOOK_SECONDS)
 
-    def _other_owner(self) -> str | None:
+    def _other_owner(self) -> str | NoOwner:
         """Return the other voter whose own address it is. Any thread may call this."""
         known = self._voters.known
         if known is None:
-            return None
+            return NoOwner.NOT_KNOWN_YET
         others = {name: ips for name, ips in known.items() if name != self._deps.driver.rules.me}
-        return owned_by(self._address, others)
+        return owned_by(self._address, others) or NoOwner.NOBODY
 
     def _addresses_of(self, name: str | None) -> frozenset[Ip]:
         return (self._voters.known or {}).get(name or "", frozenset())
 
-    def _may_have_it(self) -> bool:
+    def _belongs_here(self) -> bool:
         """Return whether the address is in the right place on this machine.
 
         If it is this member's own address, no other member takes it, so this one should lead.
@@ -333,19 +345,19 @@ class Keeper(Observer):
         own = self._addresses_of(self._deps.driver.rules.me)
         return self._holder.is_taken or self._address.interface.ip in own
 
-    def _fixed(self) -> str:
-        return in_words(self._address, PlaceError(FIXED)) if self._sight.is_fixed else ""
+    def _fixed_warning(self) -> str:
+        return in_words(self._address, PlaceError(FIXED)) if self._last_check.is_fixed else ""
 
     def _tell_readiness(self) -> None:
-        misplaced = "" if self._may_have_it() else self._fixed()
-        self._deps.unready(self._sight.trouble or self._holder.trouble or misplaced)
+        misplaced = "" if self._belongs_here() else self._fixed_warning()
+        self._deps.unready(self._last_check.trouble or self._holder.trouble or misplaced)
 
-    async def _look(self) -> Sight:
+    async def _check(self) -> AddressCheck:
         address, is_taken, held = self._address, self._holder.is_taken, self._holder.place
-        owner = self._other_owner() or ""
+        owner = _name_or_empty(self._other_owner())
         leader = self._addresses_of(self._deps.driver.state.leader)
 
-        def look() -> Sight:
+        def check_in_thread() -> AddressCheck:
             place = place_of(address, held, owner)
             try:
                 rivals = rivals_for(address, place, None if is_taken or place.is_fixed else leader)
@@ -353,21 +365,21 @@ class Keeper(Observer):
                 if not place.is_fixed:
                     raise
                 rivals = ()
-            return Sight(is_fixed=place.is_fixed, rivals=rivals)
+            return AddressCheck(is_fixed=place.is_fixed, rivals=rivals)
 
         try:
-            return await in_a_daemon_thread("neighbours", look)
+            return await in_a_daemon_thread("neighbours", check_in_thread)
         except OSError as error:
-            return Sight(trouble=in_words(address, error))
+            return AddressCheck(trouble=in_words(address, error))
 
-    def _on_sight(self, sight: Sight) -> None:
-        before, warned = self._sight, self.warnings
-        self._sight, had_conflict, self._conflict = sight, bool(self._conflict), ""
+    def _on_checked(self, check: AddressCheck) -> None:
+        before, warned = self._last_check, self.warnings
+        self._last_check, had_conflict, self._conflict = check, bool(self._conflict), ""
         # A move makes two answer for a moment: only the same ones twice are a conflict.
-        if sight.rivals and sight.rivals == before.rivals:
+        if check.rivals and check.rivals == before.rivals:
             self._conflict = (
                 f"more than one machine answers for HAD_SERVICE_ADDRESS {self._address.interface}"
-                f" ({', '.join(sight.rivals)}): remove it from all but the leader"
+                f" ({', '.join(check.rivals)}): remove it from all but the leader"
             )
         if self._conflict or had_conflict:
             self._holder.announce()
@@ -379,7 +391,7 @@ class Keeper(Observer):
     async def _make_way(self, trouble: str) -> None:
         """A leader without the address hands over, but only to a member that can take it."""
         driver = self._deps.driver
-        for name in _ready_members(driver.rules, driver.state) if driver.state.leading else ():
+        for name in _ready_head_nodes(driver.rules, driver.state) if driver.state.leading else ():
             if await self._deps.hand_over(name, trouble):
                 return
 
@@ -406,6 +418,6 @@ def rivals_for(
     return cards if own and not leaders.issuperset(cards) else ()
 
 
-def _ready_members(rules: Rules, state: State) -> list[str]:
+def _ready_head_nodes(rules: Rules, state: State) -> list[str]:
     able = (peer for peer in state.peers if is_candidate_peer(rules, peer, state.now))
     return [peer.name for peer in able if peer.peer_state and not peer.peer_state.unready_because]

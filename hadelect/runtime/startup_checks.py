@@ -20,7 +20,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Rules
 from hadelect.runtime import activation
 from hadelect.runtime.activation import Activation
-from hadelect.runtime.admin.proofs import Proofs
+from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.config_checks import (
     HAD_START_CHECKS,
     Subject,
@@ -28,7 +28,7 @@ from hadelect.runtime.config_checks import (
     unusable_history,
     unusable_log,
 )
-from hadelect.runtime.membership import Membership, proposed, rules_of, whose
+from hadelect.runtime.membership import Membership, member_key, proposed, rules_of
 from hadelect.runtime.net import ports
 from hadelect.runtime.net.ports import Place, PortError
 from hadelect.runtime.net.tls import Credentials
@@ -88,7 +88,7 @@ class Prepared:
     udp: socket.socket
     log: Log
     history: History
-    proofs: Proofs
+    drill_results: DrillResults
     activation: Activation
 
 
@@ -108,19 +108,19 @@ def prepare(config: Config) -> Prepared:
         log = tried(lambda: log_of(config))
         past = tried(lambda: _history(config)) if store is not None else None
         if store is None or members is None or udp is None or log is None or past is None:
-            raise logged(tried.refusal(), config, log)
+            raise _log_refusal(tried.refusal(), config, log)
         if tried.failed:
-            raise logged(tried.refusal(), config, log)
+            raise _log_refusal(tried.refusal(), config, log)
         opened.pop_all()
     voters, tls = members.voters, Credentials(pair) if pair else None
     rules = rules_of(config, voters.members, voters.witnesses)
     found_here = (*store.warnings, *(tls.warnings if tls else ()))
     config = replace(config, warnings=(*config.warnings, *found_here))
-    proofs, stage = Proofs(config.state_dir), activation.read(config.state_dir)
-    return Prepared(config, rules, members, store, tls, place, udp, log, past, proofs, stage)
+    drill_results, stage = DrillResults(config.state_dir), activation.read(config.state_dir)
+    return Prepared(config, rules, members, store, tls, place, udp, log, past, drill_results, stage)
 
 
-def logged(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:
+def _log_refusal(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:
     """Also into HAD_LOG, if that is a file. The caller writes it to stderr."""
     if log is not None and config.log.path is not None:
         text = f"does not start: {'; '.join(refusal.problems)}"
@@ -130,7 +130,7 @@ def logged(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError
 
 
 def _store(config: Config, opened: contextlib.ExitStack) -> Store:
-    store = Store(config.state_dir, proposed(config), whose(config))
+    store = Store(config.state_dir, proposed(config), member_key(config))
     opened.callback(store.close, 1.0)
     return store
 

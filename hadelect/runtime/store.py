@@ -56,13 +56,13 @@ class LastWrite:
     there.
     """
 
-    def __init__(self, directory: Path, whose: str = "") -> None:
+    def __init__(self, directory: Path, member_key: str = "") -> None:
         """`whose`: a name for the member in its network and mode.
 
         With this name the record stays the newest even if HAD_STATE_DIR moves, and a record from
         mode none does not count as memory in mode majority.
         """
-        self.path = self.path_for(directory, whose)
+        self.path = self.path_for(directory, member_key)
         self._fd = -1
         self._told = self._begun = b""
         try:
@@ -80,11 +80,11 @@ class LastWrite:
                 self.path.unlink()
 
     @staticmethod
-    def path_for(directory: Path, whose: str = "") -> Path:
+    def path_for(directory: Path, member_key: str = "") -> Path:
         """The name comes from `whose` or the path, not from the record's file: so a copy of that
         file is recognised.
         """
-        name = hashlib.sha256(os.fsencode(whose or os.path.realpath(directory))).hexdigest()
+        name = hashlib.sha256(os.fsencode(member_key or os.path.realpath(directory))).hexdigest()
         return Path(IN_MEMORY, PREFIX + name[:16])
 
     def is_newest(self, slot: Slot) -> bool:
@@ -135,7 +135,7 @@ class Store:
     """
 
     def __init__(
-        self, directory: Path, proposed: Voters, whose: str = "", *, reset_voters: bool = False
+        self, directory: Path, proposed: Voters, member_key: str = "", *, reset_voters: bool = False
     ) -> None:
         """`whose`: see LastWrite. Raises StoreError."""
         self.path = directory / FILE
@@ -150,7 +150,7 @@ class Store:
             directory.mkdir(parents=True, exist_ok=True, mode=0o750)
             with _locked(directory):
                 self._fd = self._open(proposed)
-                self._last = LastWrite(directory, whose)
+                self._last = LastWrite(directory, member_key)
                 self._begin(proposed, proposed if reset_voters else None)
         except OSError as error:
             raise _unusable(directory, error) from error

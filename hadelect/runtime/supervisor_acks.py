@@ -36,7 +36,7 @@ class AckTracker:
         while self._unacknowledged and self._unacknowledged[0][0] <= deadline:
             self._unacknowledged.popleft()
 
-    def forgive(self) -> None:
+    def clear(self) -> None:
         """Expect no acknowledgement any more."""
         self._unacknowledged.clear()
 

@@ -42,7 +42,7 @@ class Actions:
         self._on_output = on_output
         self._specs: dict[ActionKind, ActionSpec] = {}
         self._environment: dict[str, str] = {}  # For all commands.
-        self._of_probe: list[list[str]] = []
+        self._probe_environment: list[list[str]] = []
         self._user: Body | None = None  # Runs the probe.
         self.probed_pid = 0  # The scheduler's.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
@@ -55,7 +55,7 @@ class Actions:
             "HADELECT_MEMBER": config.me.name,
             "HADELECT_CONTROLLEE": controllee.name,
         }
-        self._of_probe = [list(pair) for pair in controllee.environment]
+        self._probe_environment = [list(pair) for pair in controllee.environment]
         runs = controllee.user and not config.witness
         self._user = user_of(controllee) if runs else None
 
@@ -66,23 +66,27 @@ class Actions:
 
     def probe_as(self, program: Body) -> None:
         """A start runs this program: the probe gets its environment and user."""
-        self._of_probe, self._user = program["environment"], program["user"]  # type: ignore[assignment]
+        self._probe_environment, self._user = program["environment"], program["user"]  # type: ignore[assignment]
 
     def run(self, effect: Run) -> None:
         spec = self._specs.get(effect.action)
         if self._is_lost:
-            self._arm(effect, 0, lambda action: self._over(action, "the supervisor is gone"))
+            self._arm(
+                effect, 0, lambda action: self._end_as_unknown(action, "the supervisor is gone")
+            )
             return
         if spec is None:
             self._arm(effect, 0, self._nothing_to_do)
             return
         probe = effect.action is ActionKind.CHECK
-        of_probe = [*self._of_probe, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
+        of_probe = (
+            [*self._probe_environment, ["HADELECT_PID", str(self.probed_pid)]] if probe else []
+        )
         environment = [*of_probe, *self._environment_for(effect)]
         body: Body = {"do": "run", "id": effect.id, "name": spec.name, "argv": list(spec.argv)}
         limit_ms = int(spec.timeout * 1000)
         user = self._user if probe else None
-        self._arm(effect, spec.timeout + ANSWER_SECONDS, self._look_once_more)
+        self._arm(effect, spec.timeout + ANSWER_SECONDS, self._on_overdue)
         self._send({**body, "environment": environment, "limit_ms": limit_ms, "user": user})
 
     def cancel(self, effect: Cancel) -> None:
@@ -106,7 +110,7 @@ class Actions:
         """The supervisor is gone, and with it every command that it ran."""
         self._is_lost = True
         for action in tuple(self._running):
-            self._over(action, "the supervisor is gone")
+            self._end_as_unknown(action, "the supervisor is gone")
 
     def _environment_for(self, run: Run) -> list[list[str]]:
         variables = {
@@ -124,17 +128,17 @@ class Actions:
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
         self._running[run.id] = (run, timer)
 
-    def _look_once_more(self, action: int) -> None:
+    def _on_overdue(self, action: int) -> None:
         run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
-        self._arm(run, READ_FIRST_SECONDS, lambda number: self._over(number, because))
+        self._arm(run, READ_FIRST_SECONDS, lambda number: self._end_as_unknown(number, because))
 
     def _nothing_to_do(self, action: int) -> None:
         """A reload removed the hook while it waited: it must neither veto nor delay a stop."""
         if self._running.pop(action, None):
             self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
 
-    def _over(self, action: int, because: str) -> None:
+    def _end_as_unknown(self, action: int, because: str) -> None:
         _, timer = self._running.pop(action)
         timer.cancel()
         self._on_event(ActionFinished(action, Outcome.UNKNOWN, because))

@@ -28,10 +28,10 @@ from hadelect.runtime.supervisor_actions import Actions
 from hadelect.runtime.supervisor_messages import (
     adjust_body,
     configure_body,
-    ended,
-    released,
+    exit_event,
+    failed_stop_event,
+    ordered_stop_event,
     stop_body,
-    stop_failed,
     with_stderr,
 )
 from hadelect.runtime.telemetry.log import OnOutput, OutputReader, readers
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 LINES_SHOWN = 3  # Of the scheduler's stderr.
 LATE_MS = 20  # If woken later than this, give the others the same time to wake.
-PROOF_WAIT_S = 0.02  # After our own kill, how long to wait for the supervisor's secret.
+SECRET_WAIT_S = 0.02  # After our own kill, how long to wait for the supervisor's secret.
 _RUNNING, _STOPPED = ControlleeState.RUNNING, ControlleeState.STOPPED
 _STOP_FAILED = ControlleeState.STOP_FAILED
 
@@ -111,11 +111,11 @@ class SupervisorClient:
         self._fence: Fence | None = None
         self._ending: KillLoop | None = None  # Set while the daemon itself kills the tree.
         self._term = Term(0)  # Term of the tree that may run; 0 = none.
-        self._titles: set[int] = set()  # All terms of this tree so far.
+        self._terms_of_tree: set[int] = set()  # All terms of this tree so far.
         self._acks = AckTracker()
         self._watch: asyncio.TimerHandle | None = None
         self._woke_late = False
-        self._proof_wait: asyncio.TimerHandle | None = None
+        self._secret_wait: asyncio.TimerHandle | None = None
         # The daemon had to kill the tree; the supervisor has been silent since.
         self._in_doubt = False
         self._is_lost = False
@@ -159,10 +159,10 @@ class SupervisorClient:
 
     def start(self, effect: Start) -> None:
         self._term = effect.term
-        self._titles = {effect.term}
+        self._terms_of_tree = {effect.term}
         self._stderr.clear()
         self._was_ended = False
-        self._acks.forgive()
+        self._acks.clear()
         self._refusal = ""
         if self._program:
             self.actions.probe_as(self._program)
@@ -186,7 +186,7 @@ class SupervisorClient:
     def change_term(self, effect: ChangeTerm) -> None:
         if effect.term == self._term:
             self._term = effect.to
-            self._titles.add(effect.to)
+            self._terms_of_tree.add(effect.to)
         self._send({"do": "retitle", "term": effect.term, "to": effect.to})
 
     def end(self, effect: EndRun) -> None:
@@ -269,14 +269,14 @@ class SupervisorClient:
         if self._is_lost:
             self._finish_lost(because)
         else:
-            self._proof_wait = self._loop.call_later(PROOF_WAIT_S, self._without_proof, because)
+            self._secret_wait = self._loop.call_later(SECRET_WAIT_S, self._on_no_secret, because)
 
-    def _without_proof(self, because: str) -> None:
+    def _on_no_secret(self, because: str) -> None:
         """The daemon has verified that the tree is dead; the supervisor did not answer in time."""
         if self._is_lost or not self._term:
             return
         self._in_doubt = True
-        self._over(ControlleeChanged(self._term, _STOPPED, because=because, asked=True))
+        self._report_stopped(ControlleeChanged(self._term, _STOPPED, because=because, asked=True))
         self._on_event(OrphanStillRunning(f"the supervisor does not answer ({because})"))
 
     def _on_stuck(self, because: str) -> None:
@@ -284,18 +284,18 @@ class SupervisorClient:
             stuck = f"{because}; not dead 1 s after SIGKILL"
             self._on_event(ControlleeChanged(self._term, _STOP_FAILED, because=stuck))
 
-    def _over(self, stopped: ControlleeChanged) -> None:
+    def _report_stopped(self, stopped: ControlleeChanged) -> None:
         """Nothing is left of the tree: report it as stopped."""
         self._term = Term(0)
         if self._pidfd >= 0 and has_ended(self._pidfd):
             self._fence = None  # The next tree's `init` message brings a new fence.
-        self._acks.forgive()
+        self._acks.clear()
         self._stop_watching()
         if self._ending:
             self._ending.cancel()
             self._ending = None
-        if self._proof_wait:  # It was about this tree, not about the next one.
-            self._proof_wait.cancel()
+        if self._secret_wait:  # It was about this tree, not about the next one.
+            self._secret_wait.cancel()
         self._on_event(stopped)
 
     # --- the supervisor is gone ---
@@ -310,7 +310,9 @@ class SupervisorClient:
 
     def _finish_lost(self, because: str) -> None:
         if self._term:
-            self._over(ControlleeChanged(self._term, _STOPPED, because=because, asked=True))
+            self._report_stopped(
+                ControlleeChanged(self._term, _STOPPED, because=because, asked=True)
+            )
         self._on_lost()
 
     # --- messages from the supervisor ---
@@ -341,7 +343,7 @@ class SupervisorClient:
             case "stopped":
                 self._hear_stopped(body)
             case "stop_failed":
-                self._on_event(stop_failed(body))
+                self._on_event(failed_stop_event(body))
             case "leftover":
                 self._on_event(OrphanStillRunning(prose(body, "because")))
             case "ran":
@@ -375,7 +377,7 @@ class SupervisorClient:
         pid, since = number(packet.body, "pid"), text(packet.body, "since")
         self._outputs = [output for output in self._outputs if not output.is_closed]
         self._outputs += readers(packet.fds, self._hear_output)
-        if number(packet.body, "term") in self._titles and self._term:
+        if number(packet.body, "term") in self._terms_of_tree and self._term:
             note_running(self._fence, self._term)
             self.actions.probed_pid = pid
             self._on_event(ControlleeChanged(self._term, _RUNNING, pid=pid, since=since))
@@ -388,21 +390,21 @@ class SupervisorClient:
     def _hear_stopped(self, body: packets.Body) -> None:
         term = Term(number(body, "term"))
         if truth(body, "asked"):
-            over = released(body)
+            over = ordered_stop_event(body)
             self._hash = over.next_secret_hash
-            if term in self._titles:
-                self._over(over)
+            if term in self._terms_of_tree:
+                self._report_stopped(over)
             else:  # A repeated answer about an earlier term; another one may run by now.
                 self._on_event(over)
             if self._in_doubt:
                 self._in_doubt = False
                 self._say_ready()
-        elif self._ending is None and self._term and term in self._titles:
+        elif self._ending is None and self._term and term in self._terms_of_tree:
             for output in self._outputs:
                 output.read_rest()
             self.has_exited_cleanly = body.get("is_clean") is True
-            event, stderr = ended(self._term, body), () if self._was_ended else self._stderr
-            self._over(replace(event, because=with_stderr(event.because, stderr)))
+            event, stderr = exit_event(self._term, body), () if self._was_ended else self._stderr
+            self._report_stopped(replace(event, because=with_stderr(event.because, stderr)))
 
     def _hear_refused(self, body: packets.Body) -> None:
         what, term = body.get("what"), number(body, "term")
@@ -410,11 +412,11 @@ class SupervisorClient:
         if what != "extend" or because != self._refusal:
             self._on_output("supervisor", because)
         if what == "start" and term == self._term and not self._ending:
-            self._over(ControlleeChanged(self._term, _STOPPED, because=because))
+            self._report_stopped(ControlleeChanged(self._term, _STOPPED, because=because))
         elif what == "extend":
             self._refusal = because
             if term == self._term:
-                self._acks.forgive()
+                self._acks.clear()
         elif what == "stop" and not self._term and term:
             # The tree has stopped already. Its secret was sent then, or is lost.
             over = ControlleeChanged(Term(term), _STOPPED, because=because, asked=True)

@@ -12,14 +12,14 @@ from hadelect.schedulers.table import default_environment
 from hadelect.supervisor.packets import Body, number, prose, text, truth
 from hadelect.supervisor.spec import ConfigurationError, Spec
 
-WORDS_SHOWN = 150  # Characters of each line of the scheduler's stderr.
+CHARACTERS_SHOWN = 150  # Characters of each line of the scheduler's stderr.
 
 
 def stop_body(term: int, because: str, *, kill: bool) -> Body:
     return {"do": "stop", "term": term, "kill": kill, "because": because}
 
 
-def released(body: Body) -> ControlleeChanged:
+def ordered_stop_event(body: Body) -> ControlleeChanged:
     """The supervisor's answer to our stop. Raises JunkError."""
     return ControlleeChanged(
         Term(number(body, "term")),
@@ -31,7 +31,7 @@ def released(body: Body) -> ControlleeChanged:
     )
 
 
-def ended(term: Term, body: Body) -> ControlleeChanged:
+def exit_event(term: Term, body: Body) -> ControlleeChanged:
     """The scheduler ended without our order. Raises JunkError."""
     return ControlleeChanged(
         term,
@@ -44,11 +44,11 @@ def ended(term: Term, body: Body) -> ControlleeChanged:
 
 def with_stderr(because: str, lines: Iterable[str]) -> str:
     """Why the scheduler ended, with its last words; they may hold any characters."""
-    text = " / ".join(printable(line)[:WORDS_SHOWN] for line in lines)
+    text = " / ".join(printable(line)[:CHARACTERS_SHOWN] for line in lines)
     return f"{because}; stderr: {text}" if text else because
 
 
-def stop_failed(body: Body) -> ControlleeChanged:
+def failed_stop_event(body: Body) -> ControlleeChanged:
     """Raises JunkError."""
     term, because = Term(number(body, "term")), prose(body, "because")
     return ControlleeChanged(term, ControlleeState.STOP_FAILED, because=because)
@@ -95,7 +95,7 @@ def configure_body(config: Config) -> Body:
         "controllee": controllee.name,
         **program_body(config),
         "external": None if config.witness else _external(controllee),
-        **_ending(controllee),
+        **_stop_settings(controllee),
         "state_lock": str(config.state_lock) if config.replication else "",
         "address": config.service_address.packed.hex() if config.service_address else "",
         "fence": config.fence_tree,
@@ -105,10 +105,10 @@ def configure_body(config: Config) -> Body:
 
 def adjust_body(config: Config, program: Body | None) -> Body:
     """The part of the configuration that a reload may change while the scheduler runs."""
-    return {"do": "adjust", **_ending(config.controllee), **(program or {})}
+    return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
 
 
-def _ending(controllee: ControlleeSpec) -> Body:
+def _stop_settings(controllee: ControlleeSpec) -> Body:
     return {
         "stop_signal": controllee.stop_signal,
         "stop_timeout_ms": int(controllee.stop_timeout * 1000),

@@ -14,7 +14,7 @@ from hadelect.config.service_address import parse
 from hadelect.runtime.address_place import place_of, protect_later_addresses
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.net.neighbours import ETH_P_ARP, REPLY
-from hadelect.runtime.service_address import ANNOUNCE_AFTER_MS, Holder, rivals_for
+from hadelect.runtime.service_address import ANNOUNCE_AFTER_MS, AddressHolder, NoOwner, rivals_for
 from hadelect.supervisor import netlink
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
@@ -424,7 +424,9 @@ def test_advice_for_a_name_with_several_addresses_of_one_family(
 def test_a_thread_that_is_kept_waiting_does_not_keep_the_caller(build: Build) -> None:
     """The status says so. Afterwards only the newest order counts."""
     (host,), goes_on = build(Pool("none", hosts=1)).hosts, threading.Event()
-    holder = Holder(parse(V4), owner=lambda: "" if goes_on.wait(STARTS) else None)
+    holder = AddressHolder(
+        parse(V4), owner=lambda: NoOwner.NOBODY if goes_on.wait(STARTS) else NoOwner.NOT_KNOWN_YET
+    )
     holder.authority = (boottime_ms() + 600_000, 600_000)
     lan.within_namespace(host.namespace, lambda: holder.take(0.01))  # Its thread stays in there.
     until(lambda: "does not answer" in holder.trouble, STARTS, lambda: holder.trouble)

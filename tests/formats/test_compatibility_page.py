@@ -13,7 +13,7 @@ from hadelect.replication.store import json_files, provenance_file, saved_copies
 from hadelect.replication.watching import detached_files
 from hadelect.runtime import lock_file, replication_client
 from hadelect.runtime import memory as member_memory
-from hadelect.runtime.admin import proofs, unfinished_restore
+from hadelect.runtime.admin import drill_results, unfinished_restore
 from hadelect.runtime.net import wire
 from hadelect.runtime.service import ledger
 from hadelect.runtime.telemetry import history
@@ -40,7 +40,7 @@ FORMATS = [
     ("`history`", history.FORMAT, "history"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
     ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),
-    ("`drill.json`", proofs.FORMAT, "drill.json"),
+    ("`drill.json`", drill_results.FORMAT, "drill.json"),
     ("`/etc/hadelect/carry/*.json`", carried_file.FORMAT, "carry"),
     ("`flight/`", record.FORMAT, "flight"),
     ("election", wire.PROTOCOL, "election-stream"),

@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.runtime import activation
 from hadelect.runtime.activation import Activation, Stage
-from hadelect.runtime.admin.proofs import Proofs
+from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity
 
@@ -40,14 +40,17 @@ def test_an_order_to_adopt_counts_once_and_only_in_its_boot(tmp_path: Path) -> N
 
 def test_the_times_of_a_drill(tmp_path: Path) -> None:
     shutil.copy(HERE / "drill.json-1", tmp_path / "drill.json")
-    proofs = Proofs(tmp_path)
-    assert (proofs.passed, proofs.failed) == ({"cm2:51450": 1798287852}, {"cm1:51450": 1798287858})
+    results = DrillResults(tmp_path)
+    assert (results.passed, results.failed) == (
+        {"cm2:51450": 1798287852},
+        {"cm1:51450": 1798287858},
+    )
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "passed": {"cm1:51450": "x"}}'])
 def test_damaged_times_count_as_never(tmp_path: Path, text: str) -> None:
     (tmp_path / "drill.json").write_text(text)
-    assert Proofs(tmp_path).passed == {}
+    assert DrillResults(tmp_path).passed == {}
 
 
 @pytest.mark.parametrize(("sample", "name"), [("carry-1.json", ""), ("carry-2.json", "schedd")])

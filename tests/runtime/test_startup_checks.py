@@ -13,7 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Term
 from hadelect.runtime import store
 from hadelect.runtime.member import Member, MemberDeps
-from hadelect.runtime.membership import reset, whose
+from hadelect.runtime.membership import member_key, reset
 from hadelect.runtime.net import ports
 from hadelect.runtime.net.ports import ANY, Place, PortError, place_of
 from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
@@ -190,7 +190,7 @@ def test_a_backup_from_before_the_pool_grew_leads_nothing(tmp_path: Path) -> Non
     (one, *_) = entries
     alone = config_of(one, (one,), tmp_path)
     put_away(led_once(prepare(alone)))
-    LastWrite.path_for(alone.state_dir, whose(alone)).unlink()  # As a reboot does.
+    LastWrite.path_for(alone.state_dir, member_key(alone)).unlink()  # As a reboot does.
     grown = config_of(one, entries, tmp_path)
     with pytest.raises(ConfigError, match="remembers .* as the only member, the file lists more"):
         prepare(grown)

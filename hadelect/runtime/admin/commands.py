@@ -140,7 +140,9 @@ class Commands:
     async def handover(self, request: HandoverRequest) -> CommandReply:
         if self._leader == self.me:
             return await self._hand_over(request)
-        return await self._forward_to_leader(OperateRequest(handover=request), self._wait(request))
+        return await self._forward_to_leader(
+            OperateRequest(handover=request), self._time_limit(request)
+        )
 
     async def drain(self, request: DrainRequest) -> CommandReply:
         if request.member in ("", self.me):
@@ -158,7 +160,9 @@ class Commands:
             return await self._restart(request)
         if not to or not self._leader:
             return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
-        return await self._forward_to(to, OperateRequest(restart=request), self._wait(request))
+        return await self._forward_to(
+            to, OperateRequest(restart=request), self._time_limit(request)
+        )
 
     async def change_members(self, request: ChangeMembersRequest) -> CommandReply:
         if request.lost or self._leader == self.me:
@@ -209,7 +213,7 @@ class Commands:
 
     async def operate(self, request: OperateRequest, context: Any) -> CommandReply:
         """Serve the Operate call of the Election service."""
-        refusal = self._stranger(request, context)
+        refusal = self._refusal_of_caller(request, context)
         if refusal:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
         match request.WhichOneof("command"):
@@ -239,7 +243,7 @@ class Commands:
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
-    def _stranger(self, request: OperateRequest, context: Any) -> str:
+    def _refusal_of_caller(self, request: OperateRequest, context: Any) -> str:
         """Why this caller may not forward commands; "" = it may."""
         if not transport.caller(context):
             return "members come by TCP"
@@ -264,8 +268,8 @@ class Commands:
     async def _move(self, request: HandoverRequest) -> CommandReply:
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "handover")
-        wait, to = self._wait(request), Name(request.to) if request.to else None
+        because = _reason_for_history(request.reason, request.operator, "handover")
+        wait, to = self._time_limit(request), Name(request.to) if request.to else None
 
         def event(number: int) -> Handover:
             options = (request.force, request.dry_run, request.even_if_not_ready)
@@ -275,9 +279,9 @@ class Commands:
         try:
             async with asyncio.timeout(wait):
                 if not request.force:
-                    await self._daemons(to, wait)
+                    await self._wait_for_replication_daemons(to, wait)
                 if not request.even_if_not_ready and (
-                    harm := await self._harm_at(to, EVEN_IF_NOT_READY)
+                    harm := await self._objection_to_successor(to, EVEN_IF_NOT_READY)
                 ):
                     return CommandReply(text=harm, leader=self.me, successor_is_unable=True)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
@@ -294,7 +298,7 @@ class Commands:
         )
         return self._reply(False, f"{failed}: {text}; `{HADELECT} status` says why", late=True)
 
-    async def _daemons(self, to: Name | None, wait: float) -> None:
+    async def _wait_for_replication_daemons(self, to: Name | None, wait: float) -> None:
         """Before a planned move, wait for a replication daemon that has just been restarted.
         Otherwise the move would be refused.
         """
@@ -302,7 +306,7 @@ class Commands:
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
                 await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
 
-    async def _harm_at(self, named: Name | None, override: str) -> str:
+    async def _objection_to_successor(self, named: Name | None, override: str) -> str:
         """Have the successor look now whether it could serve. Its report may be a minute old."""
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
@@ -323,7 +327,7 @@ class Commands:
     async def _drain(self, request: DrainRequest) -> CommandReply:
         if not request.undrain and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
 
         def event(number: int) -> Drain:
             return Drain(number, not request.undrain, because, request.force)
@@ -332,8 +336,8 @@ class Commands:
         try:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
-                    await self._daemons(None, patience)
-                    if harm := await self._harm_at(None, "drain --force"):
+                    await self._wait_for_replication_daemons(None, patience)
+                    if harm := await self._objection_to_successor(None, "drain --force"):
                         return self._reply(False, harm)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except TimeoutError:
@@ -342,7 +346,7 @@ class Commands:
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
         """What was repaired may be the configuration: it is read first."""
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         operator = request.operator[:LONGEST_NAME]
         read = await self._deps.reload(operator)
         if read.problems:
@@ -356,14 +360,14 @@ class Commands:
         """Reply when the scheduler runs again, or when this member gives up its place."""
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "no reason given")
-        operator, wait = request.operator[:LONGEST_NAME], self._wait(request)
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
+        operator, wait = request.operator[:LONGEST_NAME], self._time_limit(request)
         try:
             async with asyncio.timeout(wait):
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
                     return self._answered(answer)
-                state = await self._driver.until(restarted)
+                state = await self._driver.until(_is_restart_over)
         except TimeoutError:
             return self._late(wait)
         name = self._rules.identity.controllee
@@ -373,17 +377,17 @@ class Commands:
         return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
 
     async def _restore_state(self, request: RestoreStateRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         done = await self._deps.restorer.obey(request, because, self._hold_now)
         reply = self._reply(done.ok, done.text, late=done.late)
         reply.needs_consent = done.needs_consent
         return reply
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, lost = self._deps.patience(), tuple(map(Name, request.lost))
         if lost and request.dry_run:
-            return self._try_force(ForcePool(0, lost, because))
+            return self._dry_run_of_force(ForcePool(0, lost, because))
 
         def event(number: int) -> ChangePool | ForcePool:
             if lost:
@@ -406,7 +410,7 @@ class Commands:
             return self._late(patience)
         return self._answered(answer)
 
-    def _try_force(self, asked: ForcePool) -> CommandReply:
+    def _dry_run_of_force(self, asked: ForcePool) -> CommandReply:
         state = replace(self._driver.state, now=self._driver.now)
         if refusal := force_refusal(self._rules, state, asked):
             return self._reply(False, refusal)
@@ -418,7 +422,7 @@ class Commands:
         return await self._hold_now(request)
 
     async def _hold_now(self, request: HoldRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
         wanted = None
         if request.begin:
@@ -439,7 +443,7 @@ class Commands:
         if not answer.ok or lost or request.dry_run:
             return self._answered(answer)
         await self._wait_until_all_know(AGREE_SECONDS)  # So that they may lead at once.
-        silent = self._silent()
+        silent = self._unreached_members()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
         done = held(wanted) if wanted else "others may lead again"
         return self._reply(True, done + words)
@@ -455,7 +459,7 @@ class Commands:
         peer_states = [peer.peer_state for peer in state.peers if peer.name in there]
         return config is not None and all(one and one.config == config.id for one in peer_states)
 
-    def _silent(self) -> list[Name]:
+    def _unreached_members(self) -> list[Name]:
         state = self._driver.state
         there = reached(self._rules, state, self._driver.now)
         return [name for name in self._rules.others if name not in there]
@@ -543,7 +547,7 @@ class Commands:
             return self._reply(False, f"{to} could not be asked: {reason(error)}")
         return reply
 
-    def _wait(self, request: HandoverRequest | RestartRequest) -> float:
+    def _time_limit(self, request: HandoverRequest | RestartRequest) -> float:
         asked = request.wait_seconds
         return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
 
@@ -570,13 +574,13 @@ def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
     return not (error.details() or "").startswith("failed to connect")
 
 
-def _because(why: str, operator: str, otherwise: str) -> str:
+def _reason_for_history(why: str, operator: str, otherwise: str) -> str:
     """The reason for the history: shortened and printable."""
     text = shortened(why or otherwise, LONGEST_REASON)
     words = f"{text} ({operator[:100]})" if operator else text
     return printable(words)
 
 
-def restarted(state: State) -> bool:
+def _is_restart_over(state: State) -> bool:
     """Whether a restart that an operator asked for is over, well or not."""
     return state.leading is None or state.leaving is not None or not state.leading.restarting

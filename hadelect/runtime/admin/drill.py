@@ -21,7 +21,7 @@ from hadelect.core.texts.sentences import held
 from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.runtime.admin.drill_copy import save_copy
-from hadelect.runtime.admin.proofs import Proofs
+from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.driver import Driver, Observer
 
 LONGEST_SECONDS = 3600.0  # Of a lease, and of a wait.
@@ -33,7 +33,7 @@ RETRY_SECONDS = 1.0
 class DrillDeps:
     driver: Driver
     config: Callable[[], Config]
-    proofs: Proofs
+    drill_results: DrillResults
     unready: Callable[[str], None]
     address_trouble: Callable[[], str]  # Why the leader lacks HAD_SERVICE_ADDRESS.
     hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
@@ -87,7 +87,7 @@ class Drill(Observer):
                 self.close()
                 self._leave()
                 results = map(self._of_members, (request.proved, request.failed))
-                trouble = await self._deps.proofs.add(*results)
+                trouble = await self._deps.drill_results.add(*results)
                 return CommandReply(ok=not trouble, text=trouble)
         return CommandReply(ok=False, text="this member does not know that step; upgrade it")
 

@@ -16,9 +16,9 @@ from hadelect.core.texts.sentences import explained, unfenced
 from hadelect.core.vocabulary import LOCK, ControlleeState, Role
 from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
 from hadelect.runtime.activation import Activator
+from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.admin.http import HttpView, WebView
-from hadelect.runtime.admin.proofs import Proofs
 from hadelect.runtime.admin.status import (
     explain_dict,
     explain_reply,
@@ -34,7 +34,7 @@ from hadelect.runtime.net import tls
 from hadelect.runtime.net.peers import Peers
 from hadelect.runtime.net.tls import Credentials
 from hadelect.runtime.service.watch import ServiceWatch
-from hadelect.runtime.service_address import Keeper
+from hadelect.runtime.service_address import AddressKeeper
 from hadelect.runtime.telemetry.history import History
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.telemetry.metrics import Metrics
@@ -51,9 +51,9 @@ class StatusSources:
     tls: Credentials | None
     log: Log
     history: History
-    proofs: Proofs
+    drill_results: DrillResults
     activator: Activator
-    address: Keeper | None
+    address: AddressKeeper | None
     service: ServiceWatch | None
     # replication is the address of this member's replication daemon, or "" if it has none.
     replication: str
@@ -84,7 +84,7 @@ class StatusReporter:
         if address := in_force.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:
-            row.proved_at = sources.proofs.passed.get(row.member, 0)
+            row.proved_at = sources.drill_results.passed.get(row.member, 0)
         return reply
 
     def _warnings(self) -> list[str | TaggedWarning]:
@@ -96,7 +96,7 @@ class StatusReporter:
             *filter(None, own + files),
             *filter(None, sources.address.warnings if sources.address else ()),
             *in_force.changes_for_next_start(),
-            *sources.proofs.warnings(in_force.rules.identity.members),
+            *sources.drill_results.warnings(in_force.rules.identity.members),
             *outdated_program(in_force.rules, self._driver.state.controllee),
         ]
         if sources.is_unfenced():
@@ -132,7 +132,7 @@ class HttpSources:
     timeline: Callable[[], dict[str, Any]]
     pulse: Pulse
     peers: Peers
-    proofs: Proofs
+    drill_results: DrillResults
     metrics: Metrics
     log: Log
     history: History
@@ -186,7 +186,7 @@ class HttpAnswers:
         metrics.pool_status.set(judge_pool(sources.status()).code)
         metrics.proved.clear()
         for name in rules.identity.members:
-            metrics.proved.labels(name).set(sources.proofs.passed.get(name, 0))
+            metrics.proved.labels(name).set(sources.drill_results.passed.get(name, 0))
         dropped = metrics.lines_dropped
         dropped.labels("log").set(sources.log.dropped)
         dropped.labels("history").set(sources.history.dropped)

@@ -234,14 +234,14 @@ class Restorer:
         if not answer.ok:
             raise StepFailed(answer.text)
 
-    async def _wait(self, holds: Callable[[State], bool], late: str) -> None:
+    async def _wait(self, condition: Callable[[State], bool], late: str) -> None:
         def has_left(state: State) -> bool:
             return state.leading is None or state.leaving is not None
 
         seconds = self._patience()
         try:
             async with asyncio.timeout(seconds):
-                state = await self._driver.until(lambda state: has_left(state) or holds(state))
+                state = await self._driver.until(lambda state: has_left(state) or condition(state))
         except TimeoutError:
             raise StepFailed(f"{late} within {seconds:g} s") from None
         if has_left(state):

@@ -97,13 +97,13 @@ class Watchers(Observer):
             state.record.drained_because if state.record.drained else None,
             unfit_because(self.rules, state),
             (state.check.failures, state.check.because),
-            _copy(state.replica),
+            _shown_of_copy(state.replica),
             reached(self.rules, state, state.now),
-            tuple(_shown_of(peer) for peer in state.peers),
+            tuple(_shown_of_peer(peer) for peer in state.peers),
         )
 
 
-def _shown_of(peer: PeerView) -> object:
+def _shown_of_peer(peer: PeerView) -> object:
     peer_state = peer.peer_state
     if peer_state is None:
         return (peer.version, peer.refused_because)
@@ -120,10 +120,10 @@ def _shown_of(peer: PeerView) -> object:
         peer_state.unready_because,
         peer_state.faults,
         peer_state.controllee,
-        _copy(peer_state.replica),
+        _shown_of_copy(peer_state.replica),
     )
 
 
-def _copy(replica: Replica | None) -> object:
+def _shown_of_copy(replica: Replica | None) -> object:
     """Without the lag, which changes all the time."""
     return replica and (replica.version, replica.ready, replica.problem, replica.warnings)

@@ -17,7 +17,7 @@ FORMAT = 1
 LATEST = 253_402_300_799  # The end of the year 9999.
 
 
-class Proofs:
+class DrillResults:
     def __init__(self, state_dir: Path) -> None:
         """This reads the file."""
         self._path = state_dir / FILE
